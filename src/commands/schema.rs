@@ -257,7 +257,7 @@ pub fn system() -> Value {
         &[
             ("nodes quorum", integer()),
             ("ports", list(integer())),
-            ("image", string()),
+            ("image system", string()),
         ],
     );
     let fault = table(
@@ -313,13 +313,13 @@ pub fn system() -> Value {
         ],
     );
     let events = [
-        ("follow run service time-zone works leads", string()),
+        ("follow run service time-zone works leads setup", string()),
         ("on ignore", names()),
     ];
     let keys = [
         ("extends extend", name_like(systems::names())),
         (
-            "client status start after-start diagnose settings from version data withheld connection",
+            "client status start after-start diagnose settings from version data withheld connection primary",
             string(),
         ),
         ("probe", json!({ "enum": ["write", "add"] })),

@@ -233,11 +233,12 @@ mod tests {
 
     #[test]
     fn built_in_systems_are_recognized_by_image_name() {
-        // These are applications, or other uses of a product.
+        // These are applications, or other uses of a product. The client of `mysql` needs its own login.
         let others = [
             "id-service",
             "kubernetes-lease",
             "locked-job",
+            "mysql",
             "nats-streams",
             "postgres-lease",
         ];

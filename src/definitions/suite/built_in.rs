@@ -35,6 +35,7 @@ pub static SUITES: &[(&str, &str)] = embed![
     "kafka",
     "keepalived",
     "mongodb",
+    "mysql",
     "nats",
     "nats-sessions",
     "postgres",

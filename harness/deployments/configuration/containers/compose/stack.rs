@@ -275,7 +275,8 @@ services:
         let path = dir.path().join("compose.yml");
         std::fs::write(&path, text).unwrap();
         let read = ComposeStack::read(&[path], wanted);
-        read.map(Option::unwrap).map_err(|error| error.to_string())
+        read.map(Option::unwrap)
+            .map_err(|error| format!("{error:?}"))
     }
 
     #[test]
