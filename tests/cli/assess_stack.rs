@@ -58,6 +58,7 @@ services:
     deploy: {replicas: 3}
     environment:
       ORDERS: postgres://shop:canary-of-postgres@db/shop
+      PGHOST: db:5432
       QUEUE: redis://default:canary-of-redis@cache:6400
 ";
     let worker = r#"echo "$ORDERS $QUEUE"
@@ -227,7 +228,7 @@ fn a_runtime_is_readable_behind_a_link_and_behind_a_start_script() {
     let [dir, home] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let runtime = "#!/bin/sh\ncd \"$(dirname \"$(readlink -f \"$0\")\")/..\"\necho $(cat share/zones versions/3/name); exit 1";
     write(home.path(), "runtime/bin/python", runtime);
-    write(home.path(), "runtime/share/zones", "has zones");
+    write(home.path(), "runtime/share/zones", "has zones\n");
     write(home.path(), "elsewhere/3/name", "and a version");
     let link = |target: &str, path: &Path| {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();

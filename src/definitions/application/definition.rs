@@ -122,10 +122,16 @@ pub fn write(program: &Program, stores: &[Store], root: &Path) -> anyhow::Result
     let connection = connection_script(&table_of(&base)?, writer.role != SERVERS);
     writer.note_variables(&connection);
     writer.connect(first, &base, &connection, "nodes")?;
+    // The program's own variables may give the names of a store's client other meanings, as in MYSQL_HOST=db:3306.
+    let mut setup = String::new();
+    for command in stores.iter().flat_map(|store| &store.setup) {
+        writeln!(setup, "(\n{}) || exit", writer.script(command)?)?;
+    }
     writer.add_own_variables()?;
     writer.add_mocks()?;
-    let setup = stores.iter().flat_map(|store| &store.setup);
-    let setup = Vec::from_iter(setup.chain(&program.setup).map(String::as_str));
+    if let Some(command) = &program.setup {
+        setup += &writer.script(command)?;
+    }
     let text = writer.finish(&extends, &setup)?;
     std::fs::write(root.join("system.toml"), &text)?;
     files.insert(0, ("system.toml".to_owned(), text));
@@ -270,8 +276,13 @@ impl<'a> Writer<'a> {
         ))
     }
 
+    /// Runs that command with the variables that are known so far.
+    fn script(&self, command: &str) -> anyhow::Result<String> {
+        Ok(self.exports.clone() + &self.isolated(command)?)
+    }
+
     /// The text of `system.toml`.
-    fn finish(&self, extends: &str, setup: &[&str]) -> anyhow::Result<String> {
+    fn finish(&self, extends: &str, setup: &str) -> anyhow::Result<String> {
         let (program, base, role) = (self.program, self.base, self.role);
         let table = table_of(base)?;
         let copies = program.copies;
@@ -313,8 +324,8 @@ impl<'a> Writer<'a> {
         if base.setup().is_some() {
             text += "after-setup = true\n";
         }
-        let script = |command: &str| anyhow::Ok(self.exports.clone() + &self.isolated(command)?);
-        writeln!(text, "start = {}", Value::from(script(&program.command)?))?;
+        let start = self.script(&program.command)?;
+        writeln!(text, "start = {}", Value::from(start))?;
         text += &self.services;
         writeln!(text, "\n[events]\non = \"{role}\"\nfollow = \"{NAME}.log\"")?;
         writeln!(text, "works = {}", Value::from(program.works.as_str()))?;
@@ -322,11 +333,7 @@ impl<'a> Writer<'a> {
             writeln!(text, "leads = {}", Value::from(leads.as_str()))?;
         }
         if !setup.is_empty() {
-            writeln!(
-                text,
-                "setup = {}",
-                Value::from(script(&setup.join(" &&\n"))?)
-            )?;
+            writeln!(text, "setup = {}", Value::from(setup))?;
         }
         Ok(text)
     }

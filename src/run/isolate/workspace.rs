@@ -184,7 +184,7 @@ mod tests {
         large.set_len(2 * ENTRY_BYTES_MAX).unwrap();
         let scratch = run.join("scratch");
         let first = Workspace::open(&original, &scratch).unwrap();
-        let expected = [".env", "large"].map(|name| original.join(name));
+        let expected = ["large", ".env"].map(|name| original.join(name));
         assert_eq!(first.read_only, expected);
         assert_eq!(scratch.join("out").read_dir().unwrap().count(), 0);
         assert_eq!(fs::read(scratch.join(".env")).unwrap(), b"");

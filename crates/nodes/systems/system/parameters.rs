@@ -478,7 +478,13 @@ mod tests {
     #[test]
     fn shipped_replicated_systems_have_a_bound_and_a_failover_test() {
         // The replicas of `kubernetes-lease` are lock holders, whose `lease` sets the times.
-        let one_server = ["redis", "postgres", "postgres-lease", "kubernetes-lease"];
+        let one_server = [
+            "redis",
+            "mysql",
+            "postgres",
+            "postgres-lease",
+            "kubernetes-lease",
+        ];
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
         let suite = std::fs::read_to_string(root.join("tests/failover/suite.toml")).unwrap();
         for system in crate::SYSTEMS.iter() {
