@@ -242,6 +242,17 @@ fn a_runtime_is_readable_behind_a_link_and_behind_a_start_script() {
 }
 
 #[test]
+fn a_log_that_all_copies_print_is_no_risk() {
+    let dir = tempfile::tempdir().unwrap();
+    let worker = "touch all.log; tail -n0 -F all.log &
+        flock all.lock sh -c 'while sleep 0.1; do echo did job $(date +%s%N); done' >>all.log";
+    write(dir.path(), "worker.sh", worker);
+    let out = assess(dir.path(), "conclave", "sh worker.sh", 3);
+    assert_contains(&out, &["all.log"]);
+    assert!(!out.contains('✗'), "{out}");
+}
+
+#[test]
 fn a_bad_stack_is_refused_before_any_run() {
     let dir = tempfile::tempdir().unwrap();
     let two = "services:\n  db: {image: postgres}\n  web: {image: a, depends_on: [db]}\n  jobs: {image: a, depends_on: [db]}\n";

@@ -14,8 +14,8 @@ use crate::run::deploy::shell_command;
 /// and that a process only reads, as `tail` does.
 const LIST_READ_FILES: &str = r#"
 for descriptor in $(find /proc/[0-9]*/fd -maxdepth 1 -type l ! -perm -u+w 2>/dev/null); do
-    find -L "$descriptor" -maxdepth 0 -type f -mmin -10 -printf '%D:%i %p\n' 2>/dev/null
-done; true"#;
+    find -L "$descriptor" -maxdepth 0 -type f -mmin -10 -printf '%D:%i %p\n' 2>/dev/null || true
+done"#;
 const WITHIN: Duration = Duration::from_secs(10);
 
 async fn output_of(node: &Node, script: &str) -> anyhow::Result<String> {
