@@ -35,6 +35,8 @@ pub struct RecoveryCheck<'a> {
     healed_ms: Option<u64>,
     /// Whether the plan has left no node down.
     are_all_up: bool,
+    /// When the workload ended, by the log's clock.
+    ended_ns: i64,
     stage: Stage,
 }
 
@@ -63,6 +65,7 @@ impl<'a> RecoveryCheck<'a> {
             first_fault_ms: faults.iter().filter_map(|fault| fault.begin_ms).min(),
             healed_ms: faults.iter().filter_map(|fault| fault.end_ms).max(),
             are_all_up: down.is_empty(),
+            ended_ns: log.now_ns(),
             stage: Stage::Healed,
         }
     }
@@ -79,6 +82,7 @@ impl<'a> RecoveryCheck<'a> {
             if let Some(silence) = self.check_work(since_ns) {
                 return Ok(Some(silence));
             }
+            self.await_slow_job().await;
             self.watch_resumed_work().await;
             self.watch_restarted_replicas().await;
             self.stage = Stage::Proving(self.replicas_to_prove(), self.recent_ns());
@@ -174,6 +178,20 @@ impl<'a> RecoveryCheck<'a> {
         let is_output =
             (self.cell.system.services_on(nodes.first()?)).any(|(name, _)| name == service);
         is_output.then_some((nodes, service))
+    }
+
+    /// The checkers need two units of work, of which one comes at the end of the workload or later.
+    async fn await_slow_job(&self) {
+        let has_enough = || {
+            let state = self.log.state();
+            let units: usize = state.work_by_node.values().map(|work| work.count).sum();
+            let mut latest = state.work_by_node.values().map(|work| work.last_ns);
+            units > 1 && latest.any(|ns| ns >= self.ended_ns - WORK_INTERVAL_MS * MS)
+        };
+        let deadline = Instant::now() + self.watch_time();
+        while self.log.is_slow() && !has_enough() && Instant::now() < deadline {
+            sleep(POLL).await;
+        }
     }
 
     /// Replicas may reconnect long after the repair, and only then can two of them work at once.
