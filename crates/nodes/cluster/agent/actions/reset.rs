@@ -30,6 +30,7 @@ use crate::agent::tree;
 use crate::error::{Refusal, RefusalKind};
 use crate::evidence::ProcessState;
 use crate::lock::lock;
+use crate::ports::Ports;
 
 /// How long verification waits for a first connection to reset.
 const FIRST_RESET_TIMEOUT: Duration = Duration::from_secs(3);
@@ -93,7 +94,7 @@ pub(super) async fn run_stage(
                 .get(&call.fault)
                 .map(|task| task.progress.clone());
             let missing = || Refusal::not_verified("no reset was started");
-            return verify_connections_reset(progress.ok_or_else(missing)?, moment).await;
+            return verify_connections_reset(reset, progress.ok_or_else(missing)?, moment).await;
         }
         Stage::Heal | Stage::VerifyHealed => {
             let task = lock(tasks).remove(&call.fault);
@@ -139,14 +140,25 @@ async fn reset_until_healed(
 }
 
 async fn verify_connections_reset(
+    reset: Reset,
     mut progress: watch::Receiver<Progress>,
     moment: Moment,
 ) -> Result<ActionReport, Refusal> {
-    // A node need not have a connection, nor send any request. The controller adds up the counts of all targets.
+    // A node need not send any request. The controller adds up the counts of all targets.
     let decided = progress.wait_for(|progress| {
         progress.connections > 0 || progress.failure.is_some() || moment == Moment::AtReply
     });
-    let _ = timeout(FIRST_RESET_TIMEOUT, decided).await;
+    let is_decided = matches!(timeout(FIRST_RESET_TIMEOUT, decided).await, Ok(Ok(_)));
+    // Repeated resets may still catch a connection that lasts only for one request.
+    if !is_decided && reset.every.is_none() {
+        let scope = match reset.ports {
+            Ports::ALL => String::new(),
+            ports => format!(" on port {ports}"),
+        };
+        let message =
+            format!("found no TCP connection{scope} to reset within {FIRST_RESET_TIMEOUT:?}");
+        return Err(Refusal::not_verified(message));
+    }
     let progress = progress.borrow();
     match &progress.failure {
         Some(refusal) => Err(refusal.clone()),
