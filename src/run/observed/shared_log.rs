@@ -10,11 +10,11 @@ use systems::secrets::Secrets;
 use super::log::ObservedLog;
 use crate::run::deploy::shell_command;
 
-/// Prints the identity and a descriptor of each open file that was written in the last ten minutes,
+/// Prints the identity and a descriptor of each open file that was written in the last `$age` seconds,
 /// and that a process only reads, as `tail` does.
 const LIST_READ_FILES: &str = r#"
 for descriptor in $(find /proc/[0-9]*/fd -maxdepth 1 -type l ! -perm -u+w 2>/dev/null); do
-    find -L "$descriptor" -maxdepth 0 -type f -mmin -10 -printf '%D:%i %p\n' 2>/dev/null || true
+    find -L "$descriptor" -maxdepth 0 -type f -newermt "$age seconds ago" -printf '%D:%i %p\n' 2>/dev/null || true
 done"#;
 const WITHIN: Duration = Duration::from_secs(10);
 
@@ -42,9 +42,12 @@ pub(super) async fn find(
     if !has_same_line_twice(log) {
         return Ok(None);
     }
+    // A script may have the words of its own lines too, but is older than the first of them.
+    let age = Duration::from_nanos(log.now_ns().unsigned_abs()).saturating_sub(log.start_time());
+    let script = format!("age={:.3}{LIST_READ_FILES}", age.as_secs_f64());
     let mut first_readers = BTreeMap::new();
     for node in nodes {
-        let listing = output_of(node, LIST_READ_FILES).await?;
+        let listing = output_of(node, &script).await?;
         for (file, descriptor) in listing.lines().filter_map(|line| line.split_once(' ')) {
             if *first_readers.entry(file.to_owned()).or_insert(node.name()) == node.name() {
                 continue;
