@@ -23,6 +23,11 @@ impl Nemesis {
         self.overtime().total_ns
     }
 
+    /// Postpones the faults that have not begun.
+    pub fn postpone(&self, by_ns: u64) {
+        self.overtime().total_ns += by_ns;
+    }
+
     fn overtime(&self) -> MutexGuard<'_, Overtime> {
         self.overtime.lock().unwrap_or_else(PoisonError::into_inner)
     }

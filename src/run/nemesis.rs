@@ -184,6 +184,10 @@ impl NemesisTask {
     /// Builds the plan and starts the nemesis.
     pub fn start(run: &RunContext, shared: &SharedState<'_>) -> anyhow::Result<NemesisTask> {
         let built = build_nemesis(run, shared)?;
+        if let Some(log) = &shared.application {
+            let delay_ns = application::delay_of_plan_ns(log, &run.cell);
+            built.nemesis.postpone(delay_ns);
+        }
         let refusals = shared.sink.clone();
         let nemesis = built.nemesis.clone();
         let (stop, stopped) = oneshot::channel::<()>();

@@ -281,3 +281,25 @@ fn a_bad_stack_is_refused_before_any_run() {
     assert_exit_and_output(dir.path(), "assess redis postgres", 2, "with --app");
     assert!(!dir.path().join("results").exists());
 }
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_brief_fault_hits_a_job_that_runs_rarely() {
+    let dir = tempfile::tempdir().unwrap();
+    // It connects for each job, and gives up at the first refusal.
+    let worker = r#"
+import os, time, redis
+while True:
+    time.sleep(25 - time.time() % 25)
+    try:
+        print("did job", redis.Redis.from_url(os.environ["REDIS_URL"]).incr("jobs"))
+    except redis.ReadOnlyError:
+        time.sleep(9999)
+    except redis.RedisError:
+        pass
+"#;
+    write(dir.path(), "worker.py", worker);
+    let options = format!("{DURABLE} --event demotion,app-reset");
+    let out = assess(dir.path(), &options, "/usr/bin/python3 worker.py", 1);
+    assert_contains(&out, &["✗ redis refuses writes", "1 risk in 3 events"]);
+}

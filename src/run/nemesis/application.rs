@@ -54,6 +54,22 @@ struct State {
     waiting_since_ns: BTreeMap<u64, u64>,
 }
 
+/// How much later the plan must run, so that its first fault does not pass between two jobs. A fault on the
+/// holder has an aim of its own.
+pub(super) fn delay_of_plan_ns(log: &ObservedLog, cell: &Cell) -> u64 {
+    let timed = cell.nemesis.faults.iter();
+    let timed = timed.filter(|fault| fault.trigger.is_none());
+    let Some(first) = timed.min_by_key(|fault| fault.at_ns) else {
+        return 0;
+    };
+    match first.for_ns {
+        Some(for_ns) if cell.schedule.derives_time_limit && !first.needs_holder(&cell.roster()) => {
+            log.delay_until_job_ns(first.at_ns, for_ns)
+        }
+        _ => 0,
+    }
+}
+
 impl ApplicationTargets {
     pub fn new(
         log: ObservedLog,

@@ -22,8 +22,27 @@ const LINES_WITHIN: Duration = Duration::from_secs(12);
 const ATTEMPTS: usize = 3;
 /// A slow job begins at most this long before its line is due.
 const JOB_TIME_MAX: Duration = Duration::from_secs(5);
+/// A fault on other nodes begins this long before that line, because some take time to install.
+const LEAD_OF_BRIEF_FAULT: Duration = Duration::from_millis(700);
 
 impl ObservedLog {
+    /// By how much a fault at `at_ns` of the history must be delayed to last through a job. It is zero if
+    /// the fault is longer than the time between two jobs.
+    pub fn delay_until_job_ns(&self, at_ns: u64, for_ns: u64) -> u64 {
+        let Some((last_ns, interval)) = self.latest_interval() else {
+            return 0;
+        };
+        let interval_ns = interval.as_nanos() as u64;
+        if for_ns >= interval_ns {
+            return 0;
+        }
+        let lead_ns = (LEAD_OF_BRIEF_FAULT.as_nanos() as u64).min(for_ns / 2);
+        let begin_ns = self.state().zero_ns + (at_ns + lead_ns).cast_signed();
+        (last_ns - begin_ns)
+            .rem_euclid(interval_ns.cast_signed())
+            .unsigned_abs()
+    }
+
     /// Whether several replicas work without any fault. The first call must precede the first fault.
     pub async fn takes_turns(&self) -> bool {
         if let Some(known) = self.state().job_aim.takes_turns {
