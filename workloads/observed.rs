@@ -25,7 +25,18 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         ..Declaration::default()
     },
     client_checks: None,
-    checkers: |_| vec!["stale-writes", "mutual-exclusion", "job-once", "coverage"],
+    checkers: |_| {
+        vec![
+            "stale-writes",
+            "mutual-exclusion",
+            "job-once",
+            "effect-once",
+            "late-overwrites",
+            "lost-work",
+            "own-check",
+            "coverage",
+        ]
+    },
     header_params: |_| Map::new(),
     placement: |_| Placement {
         client_nodes: 0,

@@ -2,11 +2,11 @@
 //! leaders, and which work was done twice.
 
 use analysis::faults::{Fault, faults};
-use history::{EventRef, History, Kind, Meaning};
+use history::{EventRef, History, Kind, Meaning, Op};
 use liveness::impact::{ApplicationImpact, Impact, application_work, is_observed};
 
 use crate::words::ms;
-use crate::{actors, job_once, stale_writes};
+use crate::{actors, effect_once, job_once, late_overwrites, stale_writes};
 
 /// One unit of work, as the application reported it.
 #[derive(Clone, Copy)]
@@ -25,6 +25,17 @@ pub struct ApplicationWork<'h> {
     pub stale: Option<Vec<u64>>,
     /// Each unit that was done again, after its first execution; `None` if units have no names.
     pub repeated: Option<Vec<[Work<'h>; 2]>>,
+    pub overwrites: Vec<StaleWrite<'h>>,
+}
+
+/// A write that replaced a newer value of another replica.
+pub struct StaleWrite<'h> {
+    pub newer: Work<'h>,
+    pub stale: Work<'h>,
+    /// When its sender had last heard from a store.
+    pub known_ns: u64,
+    /// When its row changed again.
+    pub repaired_ns: Option<u64>,
 }
 
 impl<'h> Work<'h> {
@@ -48,16 +59,27 @@ impl<'h> ApplicationWork<'h> {
             all: application_work(history).map(Work::of).collect(),
             stale: None,
             repeated: None,
+            overwrites: Vec::new(),
         };
+        let work_of = |op: Op<'h>| Work::of(op.completion.unwrap_or(op.invoke));
         if is_checked("stale-writes") {
             work.stale = stale_writes::acceptance_times(history);
         }
-        if is_checked("job-once") {
-            let mut repeated = Vec::new();
-            for pair in job_once::repeated_runs(history) {
-                repeated.push(pair.map(|op| Work::of(op.completion.unwrap_or(op.invoke))));
+        if is_checked("job-once") || is_checked("effect-once") {
+            // An account and a log may show the same repeats.
+            let mut repeated = effect_once::repeats(history);
+            if repeated.is_empty() {
+                repeated = job_once::repeated_runs(history);
             }
-            work.repeated = Some(repeated);
+            work.repeated = Some(repeated.into_iter().map(|pair| pair.map(work_of)).collect());
+        }
+        for found in late_overwrites::overwrites(history) {
+            work.overwrites.push(StaleWrite {
+                newer: work_of(found.pair[0]),
+                stale: work_of(found.pair[1]),
+                known_ns: found.pair[1].start(),
+                repaired_ns: found.repair.and_then(|op| op.end()),
+            });
         }
         Some(work)
     }
@@ -95,7 +117,7 @@ impl<'h> ApplicationWork<'h> {
             if let Some(repeated) = &self.repeated {
                 let own = repeated
                     .iter()
-                    .filter(|[_, again]| is_within(again.event.time()));
+                    .filter(|[first, again]| is_within(first.event.time().max(again.event.time())));
                 figures.done_twice = Some(own.count() as u64);
             }
             impact.application = Some(figures);

@@ -14,7 +14,7 @@ pub use liveness::probes::{
     FIRST_KEY as FIRST_PROBE_KEY, INTERVAL_NS as PROBE_INTERVAL_NS, KEYS as PROBE_KEYS, Probe,
 };
 
-pub use self::application::{ApplicationWork, Work};
+pub use self::application::{ApplicationWork, StaleWrite, Work};
 pub(crate) use self::losses::Losses;
 use crate::words::ms;
 use crate::{Budget, Verdict, lost_writes, stale_writes};

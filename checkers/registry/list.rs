@@ -2,11 +2,12 @@
 
 use crate::{
     Checker, Declaration, Situation, assertions, availability, bank, causal, causal_reverse,
-    command, convergence, counter, coverage, crash, election_churn, job_once, job_skipped,
-    lease_early, lease_stuck, log_pattern, long_fork, loss_notice, lost_writes, message_log,
-    monotonic_counters, monotonic_reads, monotonic_writes, mutual_exclusion, queue,
-    read_your_writes, replicas, sequential, server_recovery, set_full, split_brain, stale_writes,
-    stats, total_queue, unique_ids, wake_ups, watch, writes_follow_reads,
+    command, convergence, counter, coverage, crash, effect_once, election_churn, job_once,
+    job_skipped, late_overwrites, lease_early, lease_stuck, log_pattern, long_fork, loss_notice,
+    lost_work, lost_writes, message_log, monotonic_counters, monotonic_reads, monotonic_writes,
+    mutual_exclusion, own_check, queue, read_your_writes, replicas, sequential, server_recovery,
+    set_full, split_brain, stale_writes, stats, total_queue, unique_ids, wake_ups, watch,
+    writes_follow_reads,
 };
 
 /// All checkers, in the order in which they are listed.
@@ -42,6 +43,10 @@ pub static CHECKERS: &[&dyn Checker] = &[
     &unique_ids::UNIQUE_IDS,
     &job_once::JOB_ONCE,
     &job_skipped::JOB_SKIPPED,
+    &effect_once::EFFECT_ONCE,
+    &late_overwrites::LATE_OVERWRITES,
+    &lost_work::LOST_WORK,
+    &own_check::OWN_CHECK,
     &wake_ups::WAKE_UPS,
     &command::COMMAND,
     &server_recovery::SERVER_RECOVERY,

@@ -37,7 +37,7 @@ pub use obligations::ASSUMED_ELECTION_NS;
 pub use obligations::{
     Exposure, FaultObligation, MissedFault, Obligations, Observation, Recovery, Scenario,
 };
-pub use observed::{EVENT_SOURCES, LATE_LINES, SHARED_LOG, SharedWork};
+pub use observed::{EVENT_SOURCES, HeldWrite, LATE_LINES, SHARED_LOG, SharedWork};
 pub use outcome::{Exit, Outcome};
 pub use phases::PhaseProgress;
 pub use property::{Known, Property, Stage};

@@ -42,6 +42,49 @@ impl SharedWork {
     }
 }
 
+/// What became of the write that a run held in the switch, apart from any harm that it did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HeldWrite {
+    /// The store refused it, or it changed nothing.
+    WithoutEffect,
+    Accepted,
+    /// It added an item that has no name, so nothing tells whether that was a repeat.
+    Unnamed,
+    /// Other replicas worked, but none took over the sender's job.
+    NoTakeover,
+    /// The request did not come.
+    Missed,
+    /// No other replica worked until the sender's connections were closed, or at all.
+    Blocked,
+}
+
+impl HeldWrite {
+    /// The header parameter that records it.
+    pub const PARAM: &str = "held_write";
+
+    /// `None` if the run held none.
+    pub fn of(history: &History) -> Option<HeldWrite> {
+        HeldWrite::deserialize(history.header.params.get(HeldWrite::PARAM)?).ok()
+    }
+
+    /// Why such a run cannot pass.
+    fn doubt(self) -> Option<&'static str> {
+        match self {
+            HeldWrite::Unnamed => Some(
+                "the write adds items that have no id, so a repeat would not show: add one, or else name the list, table or route with --harmless",
+            ),
+            HeldWrite::NoTakeover => Some(
+                "no other copy took over the job in hand within two minutes: shorten the framework's timeout for this test",
+            ),
+            HeldWrite::Missed => Some(
+                "the write did not come again, so it could not be held: give the service steady work",
+            ),
+            HeldWrite::WithoutEffect | HeldWrite::Accepted | HeldWrite::Blocked => None,
+        }
+    }
+}
+
 pub(crate) fn is_run_of_observed_application(history: &History) -> bool {
     history.header.params.contains_key(EVENT_SOURCES)
 }
@@ -58,6 +101,10 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
         return vec![format!(
             "several copies print the file {file}, so each seems to do the work of all: give each its own, such as $SCHISM_COPY.log"
         )];
+    }
+    // Such a run has waited for what it needs.
+    if let Some(held) = HeldWrite::of(evidence.history) {
+        return Vec::from_iter(held.doubt().map(str::to_owned));
     }
     let reason = if params.contains_key(LATE_LINES) {
         "after a pause, a replica printed work for a few seconds beside its successor. That is a second \

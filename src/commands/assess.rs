@@ -225,6 +225,7 @@ fn flags(args: &AssessArgs, system: &System, program: Option<&Program>) -> Vec<S
         written_flags("service", &args.service),
         written_flags("leads", &args.program.leads),
         written_flags("works", &args.program.works),
+        written_flags("harmless", &args.program.harmless),
         written_flags("servers", args.nodes),
         written_flags("zones", zones),
         written_flags("rtt", &args.rtt),

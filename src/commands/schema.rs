@@ -313,13 +313,17 @@ pub fn system() -> Value {
         ],
     );
     let events = [
-        ("follow run service time-zone works leads setup", string()),
+        (
+            "follow run service time-zone works leads setup load check",
+            string(),
+        ),
+        ("accounts", boolean()),
         ("on ignore", names()),
     ];
     let keys = [
         ("extends extend", name_like(systems::names())),
         (
-            "client status start after-start diagnose settings from version data withheld connection primary",
+            "client status start after-start diagnose settings account from version data withheld connection primary",
             string(),
         ),
         ("probe", json!({ "enum": ["write", "add"] })),

@@ -19,6 +19,8 @@ use privacy::arguments::{Arguments, words_of_command};
 
 /// The link in the system's directory that leads to the program's. A hidden entry is never copied to the results.
 pub const DIRECTORY_LINK: &str = ".program";
+/// The line that follows the output of the load, if that ends.
+pub const LOAD_ENDED: &str = "schism: the load has ended";
 const NAME: &str = "app";
 /// The fewest copies that can take over from each other.
 pub const COPIES: usize = 2;
@@ -31,11 +33,16 @@ pub struct Program {
     command: String,
     /// The command with its private parts encrypted.
     pub stored_command: String,
-    pub works: String,
+    pub works: Option<String>,
     pub leads: Option<String>,
     pub copies: usize,
     /// The shell command that runs once before the copies start.
     setup: Option<String>,
+    /// The shell commands that feed it, and that check its stores after each run.
+    load: Option<String>,
+    check: Option<String>,
+    /// The tables, keys and routes whose effects are not judged.
+    pub harmless: Vec<String>,
     mocks: Vec<Mock>,
     /// The variables of its service in a Compose file.
     pub variables: BTreeMap<String, String>,
@@ -67,12 +74,16 @@ impl Program {
     ///
     /// # Errors
     /// The command is empty or cannot be decrypted, or a pattern is invalid.
-    pub fn new(command: &str, works: String, leads: Option<String>) -> anyhow::Result<Program> {
+    pub fn new(
+        command: &str,
+        works: Option<String>,
+        leads: Option<String>,
+    ) -> anyhow::Result<Program> {
         ensure!(
             !command.trim().is_empty(),
             "--app: expected the command that starts your program"
         );
-        for (flag, pattern) in [("--works", Some(&works)), ("--leads", leads.as_ref())] {
+        for (flag, pattern) in [("--works", works.as_ref()), ("--leads", leads.as_ref())] {
             let Some(pattern) = pattern else { continue };
             let regex = Regex::new(pattern).map_err(|error| {
                 anyhow!("{flag}: {error}\nhint: write \\ before a character such as ( or [ to match it literally")
@@ -90,18 +101,32 @@ impl Program {
             leads,
             copies: COPIES,
             setup: None,
+            load: None,
+            check: None,
+            harmless: Vec::new(),
             mocks: Vec::new(),
             variables: BTreeMap::new(),
             stored_options: Vec::new(),
         })
     }
 
+    /// Sets its setup, its load and its check.
+    ///
     /// # Errors
-    /// The command is empty or cannot be decrypted.
-    pub fn set_setup(&mut self, command: &str) -> anyhow::Result<()> {
-        let (command, stored) = read_command("--setup", command)?;
-        self.setup = Some(command);
-        self.stored_options.push(format!("--setup={stored}"));
+    /// A command is empty or cannot be decrypted.
+    pub fn set_commands(&mut self, given: [Option<&str>; 3]) -> anyhow::Result<()> {
+        let fields = [
+            ("--setup", &mut self.setup),
+            ("--load", &mut self.load),
+            ("--check", &mut self.check),
+        ];
+        for ((flag, field), command) in fields.into_iter().zip(given) {
+            let read = command.map(|command| read_command(flag, command));
+            if let Some((command, stored)) = read.transpose()? {
+                *field = Some(command);
+                self.stored_options.push(format!("{flag}={stored}"));
+            }
+        }
         Ok(())
     }
 
@@ -142,9 +167,13 @@ impl Program {
         Ok(())
     }
 
-    /// Whether a group of `works` names the unit of work.
-    pub fn names_units(&self) -> bool {
-        Regex::new(&self.works).is_ok_and(|regex| regex.captures_len() > 1)
+    /// Whether it has `works`, but no group in that which names the unit of work.
+    pub fn has_unnamed_units(&self) -> bool {
+        let regex = self
+            .works
+            .as_deref()
+            .and_then(|works| Regex::new(works).ok());
+        regex.is_some_and(|regex| regex.captures_len() == 1)
     }
 
     /// The harmless words of its command.
@@ -199,7 +228,7 @@ mod tests {
     use super::*;
 
     fn program(command: &str) -> Program {
-        Program::new(command, "did".to_owned(), None).unwrap()
+        Program::new(command, None, None).unwrap()
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod effects;
 mod services;
 mod topology;
 mod victims;
+mod writes;
 
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ pub use self::application::{cluster_target, further_stores, replicas};
 pub use self::effects::Fitted;
 pub use self::topology::{SupportingService, Topology, server_names};
 use self::victims::Victim;
+pub use self::writes::{Aim, Hold, Schedule, WORK, WRITES, WriteKind};
 use super::services::STATUS;
 use super::suite::{CellSpec, FaultEntry, set_param};
 use deployments::functions::missing_required_functions;
@@ -77,6 +79,18 @@ pub struct Event {
     /// Another target of the first fault, with which the event is tried too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub second_target: Option<String>,
+    /// The schedules with which it is aimed at each write of an application.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<Schedule>,
+    /// Its targets, once runs have shown those writes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub aims: Vec<Aim>,
+    /// The write that one run of it holds.
+    #[serde(skip)]
+    pub hold: Option<Hold>,
+    /// The event of which it is an aimed form, and with which `--event` selects it.
+    #[serde(skip_serializing)]
+    pub refines: Option<String>,
 }
 
 /// What writes are expected to do during an event.
@@ -255,14 +269,19 @@ impl Event {
 
     /// With how many different targets the event is tried.
     pub fn target_count(&self) -> usize {
-        1 + usize::from(self.second_target.is_some())
+        self.aims
+            .len()
+            .max(1 + usize::from(self.second_target.is_some()))
     }
 
-    /// The event with the first of those targets, or with the second.
+    /// The event with one of those targets.
     pub fn with_target(&self, index: usize) -> Event {
         let mut event = self.clone();
         if let Some(target) = self.second_target.as_deref().filter(|_| index > 0) {
             event.faults[0].target = Some(target.to_owned());
+        }
+        if let Some(aim) = self.aims.get(index) {
+            event.select_aim(aim.clone());
         }
         event
     }

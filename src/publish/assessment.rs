@@ -48,8 +48,8 @@ fn measure(all: &Assessment, recorded: &Sample, run: &Rechecked) -> Result<Sampl
     );
     // The run may be older than the report, and word its verdict differently.
     now.sentence.clone_from(&run.stored.sentence);
-    // The history has neither of these.
-    now.has_second_target = recorded.has_second_target;
+    // The history has none of these.
+    (now.has_second_target, now.aim) = (recorded.has_second_target, recorded.aim);
     now.logged.clone_from(&recorded.logged);
     (now.observed.early_lines).clone_from(&recorded.observed.early_lines);
     Ok(now)

@@ -7,6 +7,7 @@
 //! history is checked even if the harness failed, because a violation takes precedence over a
 //! harness failure.
 
+mod accounts;
 pub mod assertions;
 pub mod attach;
 mod attached;

@@ -7,6 +7,7 @@ mod aim;
 mod aim_at_job;
 mod aim_by_lines;
 mod departures;
+mod effects;
 mod first_lines;
 mod followed;
 mod grants;
@@ -37,6 +38,9 @@ use super::error::not_ready;
 use super::exits::Exits;
 use crate::attached::kubernetes::LivePods;
 use crate::definitions::suite::Cell;
+use effects::AccountReader;
+pub use effects::Trial;
+use followed::FollowedFile;
 pub use log::ObservedLog;
 use log::POLL;
 pub(super) use merge::merge_observed;
@@ -81,6 +85,27 @@ impl ObservedApplication {
             let source = EventReader::new(cell, &definition, events, &log, exits).await?;
             sources.spawn(source.run(stop.subscribe()));
         }
+        if events.accounts {
+            sources.spawn(AccountReader::new(cell, cluster, &log, exits)?.run(stop.subscribe()));
+        }
+        if let Some(role) = &events.load {
+            let mut roles = cell.system.roles().iter();
+            let name = roles
+                .find(|it| it.name == *role)
+                .map_or(role, |it| &it.nodes[0]);
+            let node = deploy::find_node(cluster, name)?;
+            let file = FollowedFile::new(
+                log.clone(),
+                node.clone(),
+                deploy::log_file(role),
+                stop.subscribe(),
+            );
+            sources.spawn(effects::follow_load(
+                file,
+                node.name().to_owned(),
+                log.clone(),
+            ));
+        }
         let has_lease = lease.is_some();
         if let Some((name, pods)) = lease {
             let servers = Vec::from_iter(layout.server_nodes(cluster).cloned());
@@ -92,7 +117,7 @@ impl ObservedApplication {
                 stop.subscribe(),
             ));
         }
-        if events.works.is_some() {
+        if events.infers_work() {
             first_lines::wait_for_rhythm(run, events, cluster, exits, &log).await?;
         }
         let needs_work = cell.is_asserted("stale-writes") || cell.is_asserted("job-once");

@@ -8,10 +8,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 use tokio::sync::watch;
 
+use super::accounts;
 use crate::base::output;
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -61,6 +63,8 @@ async fn ask(command: &str) -> Option<SocketAddr> {
 
 async fn relay(mut client: TcpStream, address: SocketAddr) -> std::io::Result<()> {
     let mut server = TcpStream::connect(address).await?;
+    // The server's account names only our own end of the connection.
+    accounts::append(&json!({ "alias": server.local_addr()?, "client": client.peer_addr()? }))?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     tokio::io::copy_bidirectional(&mut client, &mut server).await?;

@@ -3,6 +3,7 @@
 mod adhoc;
 mod assertions;
 mod assess;
+mod assess_effects;
 mod assess_nights;
 mod assess_program;
 mod assess_stack;

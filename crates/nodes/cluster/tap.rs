@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use crate::actions::step::{Message, Recording};
+use crate::actions::step::{Direction, Exchange, HoldEnding, Message, Recording};
 use crate::actions::{ActionCall, ActionReport};
 use crate::channel::Peer;
 use crate::emulation::protocol::{SwitchRequest, TapRequest};
@@ -31,6 +31,26 @@ impl Tap {
 
     pub async fn take_messages(&self) -> Result<Vec<Message>, Error> {
         self.call(TapRequest::TakeMessages).await
+    }
+
+    /// The exchanges since the last call. The first call begins to record them.
+    pub async fn take_exchanges(&self) -> Result<Vec<Exchange>, Error> {
+        self.call(TapRequest::TakeExchanges).await
+    }
+
+    /// Returns the client's port once the next request of this form, or its reply, is held.
+    pub async fn hold(&self, fault: u64, form: u32, message: Direction) -> Result<u16, Error> {
+        let request = TapRequest::Hold {
+            fault,
+            form,
+            message,
+        };
+        self.call(request).await
+    }
+
+    /// Returns how many connections that has reset.
+    pub async fn end_hold(&self, fault: u64, ending: HoldEnding) -> Result<usize, Error> {
+        self.call(TapRequest::EndHold(fault, ending)).await
     }
 
     pub async fn act(&self, call: &ActionCall) -> Result<ActionReport, Error> {

@@ -82,6 +82,7 @@ pub struct System {
     setup: Option<Setup>,
     diagnose: Option<schema::Hook>,
     settings: Option<schema::Hook>,
+    account: Option<schema::Hook>,
     events: Option<Spanned<EventSource>>,
     deployment: OnceLock<instance::Deployment>,
     /// All secrets, including those that the `setup` hook generates; set once that hook has run.

@@ -22,9 +22,15 @@ use super::{Change, Setting, setting};
 #[serde(rename_all = "kebab-case")]
 pub enum Risk {
     LostWrites,
+    /// A former holder replaces its successor's value.
+    StaleWrite,
     TwoLeaders,
     /// An application does a unit of work again.
     DoneTwice,
+    /// An application never does a unit that it was asked for.
+    LostWork,
+    /// The team's own check of an application's stores fails.
+    FailedCheck,
     NoRecovery,
     /// Writes stop until the repair.
     NoService,

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use checkers::effects::{CHANGE, CHECK, LOAD, PRIVATE_TEXT};
 use records::result::{ARTIFACTS, RunResult};
 use regex::Regex;
 use report::diagnostics;
@@ -16,7 +17,7 @@ pub const LAST_LINE: &str = "last-line";
 /// The event with a line that may explain an exit.
 pub const EXIT_REASON: &str = "exit-reason";
 /// What `publish` says when it has left any out.
-pub const NOTICE: &str = "the logs of your own programs are left out, except for what a pattern matched; `--logs` includes them";
+pub const NOTICE: &str = "the logs of your own programs are left out, except for what a pattern matched, and so are the values in their stores; `--logs` includes them";
 
 /// Which logs a published run has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,9 +53,9 @@ pub fn is_own_output(name: &Path, system: &str) -> bool {
     !systems::find(system).is_some_and(|built_in| is_log_of_server(&built_in))
 }
 
-/// A history without the lines that no pattern matched; `None` if it has none.
+/// A history without the lines that no pattern matched, and without the values of rows; `None` if it has none.
 pub fn remove_from_history(history: &[u8]) -> Option<Vec<u8>> {
-    let quotes = format!(r#""f": ?"({LAST_LINE}|{EXIT_REASON})"|{LOG_HEADING}"#);
+    let quotes = format!(r#""f": ?"({LAST_LINE}|{EXIT_REASON})"|"{PRIVATE_TEXT}":|{LOG_HEADING}"#);
     let quotes = regex::bytes::Regex::new(&quotes).expect("a valid pattern");
     quotes.find(history)?;
     let crashed = crashed_services(history);
@@ -78,6 +79,11 @@ pub fn remove_from_history(history: &[u8]) -> Option<Vec<u8>> {
             event["value"]
                 .as_object_mut()
                 .map(|reason| reason.remove("text"));
+        }
+        if [CHANGE, LOAD, CHECK].iter().any(|f| event["f"] == *f) {
+            event["value"]
+                .as_object_mut()
+                .map(|value| value.remove(PRIVATE_TEXT));
         }
         remove_from_sentences(&mut event);
         public.extend(format!("{event}\n").as_bytes());

@@ -31,7 +31,8 @@ fn unmet(condition: Condition, text: String, events: Vec<String>) -> Note {
 
 fn is_selected(args: &AssessArgs, event: &Event) -> bool {
     // The other events of an application are timed by its lease.
-    args.event.is_empty() || args.event.contains(&event.id) || event.measures_lease
+    let mut names = [&event.id].into_iter().chain(&event.refines);
+    args.event.is_empty() || names.any(|name| args.event.contains(name)) || event.measures_lease
 }
 
 /// The events that the arguments select, after one without faults.

@@ -137,7 +137,8 @@ pub async fn read(
             input.notes.extend(differences(described, &version));
         }
     }
-    if !program.names_units() {
+    let has_accounts = load_system(&dir.display().to_string())?.reads_accounts();
+    if program.has_unnamed_units() && !has_accounts {
         input.notes.push(Note::new(NoteKind::Limit, UNNAMED_UNITS));
     }
     input.system = dir.display().to_string();
@@ -176,7 +177,11 @@ pub fn read_images(args: &AssessArgs, scratch: &Path) -> Result<Input, Exit> {
     let lines = converted.summary.lines();
     let lines = lines.filter(|line| !line.contains("client"));
     let mut notes = Vec::from_iter(lines.map(|line| Note::new(NoteKind::Assumed, line)));
-    notes.extend((!program.names_units()).then(|| Note::new(NoteKind::Limit, UNNAMED_UNITS)));
+    notes.extend(
+        program
+            .has_unnamed_units()
+            .then(|| Note::new(NoteKind::Limit, UNNAMED_UNITS)),
+    );
     Ok(Input {
         system,
         image: Some(converted.image),

@@ -18,7 +18,7 @@ use systems::roles::{SERVERS, is_role_name};
 use toml::{Table, Value};
 
 use super::stack::{Store, write_and_load};
-use super::{DIRECTORY_LINK, Mock, NAME, Program};
+use super::{DIRECTORY_LINK, LOAD_ENDED, Mock, NAME, Program};
 use crate::definitions::events::replicas;
 
 pub(super) const MOCK_PORT: u16 = 80;
@@ -29,6 +29,9 @@ pub(super) const PARAMS: &str = r#"
 lease = "1m"            # an upper bound; `schism assess` measures the real one
 work-interval = "0s"    # the longest time between two units of work; with 0s, each run learns it
 shared-work = false     # whether the copies are known to take turns, even if one does all work before a fault
+"#;
+const PARAMS_OF_ACCOUNTS: &str = r#"work = ""               # the effects that show its work, such as "INSERT invoices"; if empty, each run learns them
+hold = ""               # the write that a run holds; `schism assess` sets it
 "#;
 
 /// The files of a program's system.
@@ -54,6 +57,9 @@ struct Writer<'a> {
     exports: String,
     hosts: String,
     variables: Vec<String>,
+    /// Whether a store or a mock keeps an account, and the role of the load.
+    has_accounts: bool,
+    load: Option<String>,
 }
 
 impl Mock {
@@ -129,6 +135,12 @@ pub fn write(program: &Program, stores: &[Store], root: &Path) -> anyhow::Result
     }
     writer.add_own_variables()?;
     writer.add_mocks()?;
+    writer.add_load()?;
+    ensure!(
+        writer.has_accounts || program.works.is_some(),
+        "{} keeps no account of what it accepts: give --works a pattern for the line that your program prints after each unit of work",
+        first.name()
+    );
     if let Some(command) = &program.setup {
         setup += &writer.script(command)?;
     }
@@ -162,6 +174,8 @@ impl<'a> Writer<'a> {
             exports: "export SCHISM_COPY={{name}}\n".to_owned(),
             hosts: String::new(),
             variables: vec!["SCHISM_COPY".to_owned()],
+            has_accounts: !program.mocks.is_empty(),
+            load: None,
         })
     }
 
@@ -219,6 +233,7 @@ impl<'a> Writer<'a> {
         nodes: &str,
     ) -> anyhow::Result<()> {
         let table = table_of(system)?;
+        self.has_accounts |= system.account_hook().is_some();
         if let command @ [_, ..] = text_of(&table, "primary").trim().as_bytes() {
             let command = literal_template(&shell::quote(str::from_utf8(command)?));
             let port = system.port();
@@ -256,6 +271,22 @@ impl<'a> Writer<'a> {
             writeln!(self.exports, "export {variable}=http://{{{{{role}.ip}}}}")?;
             self.variables.push(variable.clone());
         }
+        Ok(())
+    }
+
+    /// The load is not restarted, because it would ask for the same units again.
+    fn add_load(&mut self) -> anyhow::Result<()> {
+        let Some(command) = &self.program.load else {
+            return Ok(());
+        };
+        let role = self.new_role("load");
+        writeln!(self.roles, "{role} = {{ quorum = 0 }}")?;
+        let script = self.script(command)?;
+        let start = format!(
+            "(\n{script}) 2>load-errors.log || true\necho\necho '{LOAD_ENDED}'\nexec sleep infinity\n"
+        );
+        self.add_service(&role, &role, &start)?;
+        self.load = Some(role);
         Ok(())
     }
 
@@ -301,6 +332,14 @@ impl<'a> Writer<'a> {
             text += "logs = []    # the program's own files are not searched for logs\n";
         }
         text += PARAMS;
+        if self.has_accounts {
+            text += PARAMS_OF_ACCOUNTS;
+            let names = Value::from(program.harmless.join(","));
+            writeln!(
+                text,
+                "harmless = {names}    # the tables, keys and routes whose effects are not judged, with commas"
+            )?;
+        }
         text += "\n[roles]\n";
         for implied in base.roles().iter().filter(|_| !table.contains_key("roles")) {
             writeln!(text, "{} = 1", implied.name)?;
@@ -328,12 +367,24 @@ impl<'a> Writer<'a> {
         writeln!(text, "start = {}", Value::from(start))?;
         text += &self.services;
         writeln!(text, "\n[events]\non = \"{role}\"\nfollow = \"{NAME}.log\"")?;
-        writeln!(text, "works = {}", Value::from(program.works.as_str()))?;
-        if let Some(leads) = &program.leads {
-            writeln!(text, "leads = {}", Value::from(leads.as_str()))?;
+        if self.has_accounts {
+            text += "accounts = true\n";
         }
-        if !setup.is_empty() {
-            writeln!(text, "setup = {}", Value::from(setup))?;
+        let check = program
+            .check
+            .as_ref()
+            .map(|command| self.script(command))
+            .transpose()?;
+        for (key, value) in [
+            ("works", program.works.as_deref()),
+            ("leads", program.leads.as_deref()),
+            ("setup", Some(setup).filter(|script| !script.is_empty())),
+            ("load", self.load.as_deref()),
+            ("check", check.as_deref()),
+        ] {
+            if let Some(value) = value {
+                writeln!(text, "{key} = {}", Value::from(value))?;
+            }
         }
         Ok(text)
     }
@@ -407,7 +458,7 @@ mod tests {
     }
 
     fn program(command: &str) -> Program {
-        Program::new(command, r"did '(\d+)'".to_owned(), None).unwrap()
+        Program::new(command, Some(r"did '(\d+)'".to_owned()), None).unwrap()
     }
 
     #[test]

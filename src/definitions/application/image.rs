@@ -66,7 +66,7 @@ pub fn observe(converted: &str, program: &Program) -> anyhow::Result<String> {
     system["services"][SERVICE]["start"] = value(format!("{preamble}{launch}"));
     system["services"][SERVICE]["restart"] = value(toml_edit::Array::from_iter(["any"]));
     system["events"] = table(&format!("follow = '{SERVICE}.log'"))?;
-    system["events"]["works"] = value(&program.works);
+    system["events"]["works"] = value(program.works.as_deref().unwrap_or_default());
     if let Some(leads) = &program.leads {
         system["events"]["leads"] = value(leads);
     }

@@ -4,7 +4,7 @@ use systems::System;
 use systems::roles::{Role, SERVERS};
 
 use super::topology::{SupportingService, Topology, server_names};
-use super::{Each, Event, Writes, fill_in, is_supported};
+use super::{Each, Event, Schedule, Writes, fill_in, is_supported};
 
 /// The nodes of the application's replicas.
 pub fn replicas(system: &System, servers: usize) -> Vec<String> {
@@ -83,6 +83,15 @@ pub(super) fn fit(mut event: Event, system: &System, topology: &Topology) -> Opt
     let are_servers_replicas = system.application_role() == Some(SERVERS);
     if event.of_application {
         let nodes = replicas(system, servers);
+        let needs_successor = event
+            .schedules
+            .iter()
+            .any(|it| it.pauses() || *it == Schedule::LongJob);
+        if !event.schedules.is_empty() && !system.reads_accounts()
+            || needs_successor && nodes.len() == 1
+        {
+            return None;
+        }
         for fault in &mut event.faults {
             fill_in(fault, "{copies}", &nodes.join(","));
         }

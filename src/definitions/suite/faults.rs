@@ -64,7 +64,7 @@ impl SuiteResolver<'_> {
             }
             written.push(planned);
         }
-        self.check_triggers(&entries, &written, &roster)?;
+        self.check_triggers(&entries, &written, cell)?;
         if cell.has_fault_that_needs(Requirement::Names) && !cell.uses_names() {
             if let Some(given) = raw
                 .system_params

@@ -238,8 +238,9 @@ impl SuiteResolver<'_> {
         &self,
         entries: &[Spanned<RawFault>],
         faults: &[PlannedFault],
-        roster: &Roster,
+        cell: &Cell,
     ) -> Result<(), SpecError> {
+        let roster = &cell.roster();
         let named = |name: &str| {
             faults
                 .iter()
@@ -274,6 +275,8 @@ impl SuiteResolver<'_> {
                 })
             );
             if fault.fault.requirements().contains(&Requirement::Step)
+                // The parameter `hold` selects the message of an application.
+                && !(cell.system.reads_accounts() && fault.needs_holder(roster))
                 && (!holds_message || fault.every.is_some() || fault.target() != "trigger")
             {
                 return refuse(format!(

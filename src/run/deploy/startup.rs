@@ -16,6 +16,7 @@ use super::layout::{Layout, find_node, hello_of_each_workload, server_template_v
 use super::programs::{shell_command, shell_service};
 use super::readiness::{Observers, POLL, RESPONSE_WITHIN, has_leader, wait_ready};
 use crate::definitions::suite::{Cell, VAULT};
+use crate::run::accounts;
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::error::{error_in, not_ready, service_error};
 use crate::run::exits::Exits;
@@ -98,6 +99,10 @@ impl Startup<'_> {
         self.await_servers(&observers).await?;
         if cell.system.matched_log().is_some() {
             self.prepare_application().await?;
+        }
+        if cell.system.reads_accounts() {
+            self.set_wait_reason("the account of a store is not ready".to_owned());
+            accounts::start(cell, cluster).await?;
         }
         for node in layout.service_nodes(cluster) {
             for (name, _) in cell.system.services_on(node.name()) {

@@ -13,7 +13,7 @@ use params::SECOND;
 
 use crate::definitions::events::replicas;
 use crate::definitions::suite::Cell;
-use crate::run::observed::ObservedLog;
+use crate::run::observed::{ObservedLog, Trial};
 
 /// A fault waits this long for the application to work, and two leases more.
 const FAILOVER_WAIT_NS: u64 = 10 * SECOND;
@@ -28,6 +28,10 @@ pub(super) struct ApplicationTargets {
     is_matched: bool,
     /// Whether a line says which replica leads.
     has_claims: bool,
+    /// Whether its lines are read promptly enough to count the replies between two of them.
+    has_pattern: bool,
+    /// What aims and times the faults instead, if the run holds a write.
+    pub trial: Option<Trial>,
     shares_work: bool,
     /// A pause that is shorter than the lease costs most just before a renewal, so it must not follow one.
     aims_pauses: bool,
@@ -92,6 +96,8 @@ impl ApplicationTargets {
             .iter()
             .filter(|fault| fault.effect() == Effect::Frozen);
         ApplicationTargets {
+            trial: Trial::of(cell, &log, &taps),
+            has_pattern: (cell.system.events()).is_some_and(|source| source.works.is_some()),
             log,
             is_matched: cell.system.matched_log().is_some(),
             has_claims: (cell.system.events()).is_some_and(|source| source.leads.is_some()),
@@ -113,7 +119,12 @@ impl ApplicationTargets {
     /// Waits for the best moment to hit the holder, and returns it.
     pub async fn holder_at_write(&self, effect: Effect) -> Option<String> {
         let mut holder = self.log.holder();
-        if !self.is_matched {
+        if let Some(trial) = &self.trial {
+            holder = tokio::select! {
+                victim = trial.victim() => victim.or(holder),
+                never = self.keep_extending_time_limit() => match never {},
+            };
+        } else if !self.is_matched {
             self.log.next_active_holder().await?;
             if effect == Effect::Frozen {
                 self.log.wait_until_renewal_due().await;
@@ -157,7 +168,7 @@ impl ApplicationTargets {
         let takes_turns = !self.has_claims && (self.shares_work || self.log.takes_turns().await);
         if takes_turns {
             return self.log.wait_until_within_job(&self.taps).await;
-        } else if effect != Effect::Frozen {
+        } else if effect != Effect::Frozen || !self.has_pattern {
             return self.log.wait_until_within_job(&BTreeMap::new()).await;
         }
         let node = self.log.holder()?;

@@ -31,6 +31,8 @@ const RESTARTS_MAX: usize = 2;
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
 const EXIT_HINT: &str = "Run the program in the foreground, and put one that exits after each job in a loop. \
     If the copies race in a migration, move that to --setup";
+const NO_EFFECTS_HINT: &str = "give the program work with --load. If no store sees its work, give --works a pattern for \
+    the line that it prints after each unit";
 const ADDRESS_HINT: &str = "It can reach only the servers of the test, and write only in its own directory and /tmp: \
     see `schism docs applications` for the variables that have their addresses";
 
@@ -91,6 +93,7 @@ impl<'a> Start<'a> {
             if log.last_protected_work_ns() != last_work.0 {
                 last_work = (log.last_protected_work_ns(), Instant::now());
             }
+            let has_pattern = self.source.works.is_some();
             let has_rhythm = work_interval_ns(&log.state().lines).is_some();
             let has_claim = (log.state().lines.iter()).any(|line| line.meaning == Meaning::Leads);
             let is_looping = |node: &&Node| self.exits.supervisor().is_looping(node.name());
@@ -98,11 +101,20 @@ impl<'a> Start<'a> {
                 if has_claim || self.source.leads.is_none() {
                     return Ok(None);
                 } else if rhythm_since.get_or_insert_with(Instant::now).elapsed() > CLAIM_WITHIN {
-                    return Ok(Some("lines match `works`, but none matches `leads`: correct that pattern, or remove it".to_owned()));
+                    return Ok(Some("the program works, but no line matches `leads`: correct that pattern, or remove it".to_owned()));
                 }
             } else if last_work.0.is_none() && self.nodes.iter().all(is_looping) {
+                let work = if has_pattern {
+                    "any line matches `works`"
+                } else {
+                    "it works"
+                };
                 return Ok(Some(format!(
-                    "the program keeps exiting before any line matches `works`. {ADDRESS_HINT}"
+                    "the program keeps exiting before {work}. {ADDRESS_HINT}"
+                )));
+            } else if last_work.1.elapsed() > within && !has_pattern {
+                return Ok(Some(format!(
+                    "no store has kept accepting work for {limit}: {NO_EFFECTS_HINT}. {ADDRESS_HINT}"
                 )));
             } else if last_work.1.elapsed() > within {
                 return Ok(Some(match last_work.0 {
@@ -118,10 +130,16 @@ impl<'a> Start<'a> {
                 && last_work.1.elapsed() > EXPLAIN_AFTER
             {
                 is_explained = true;
-                let text = format!(
-                    "no line has matched `works` yet. A slow schedule gets {limit}; if that pattern or the program is wrong, press Ctrl-C.{}",
-                    self.outputs(&self.nodes).await
-                );
+                let mut text = if has_pattern {
+                    format!(
+                        "no line has matched `works` yet. A slow schedule gets {limit}; if that pattern or the program is wrong, press Ctrl-C."
+                    )
+                } else {
+                    format!(
+                        "no store has accepted regular work yet. A slow schedule gets {limit}. Otherwise press Ctrl-C, and {NO_EFFECTS_HINT}."
+                    )
+                };
+                text += &self.outputs(&self.nodes).await;
                 let text = cell.system.secrets().hide(text);
                 self.run.events.emit(CellEvent::Warning(text));
             }

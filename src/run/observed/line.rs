@@ -21,6 +21,13 @@ pub(super) enum Function {
     Put,
     Act,
     Run,
+    /// No source reports these: see `checkers::effects`.
+    #[serde(skip)]
+    Change,
+    #[serde(skip)]
+    Load,
+    #[serde(skip)]
+    Check,
 }
 
 impl Function {
@@ -83,6 +90,27 @@ pub(super) struct Operation {
     /// Whether the line had its own timestamps.
     pub is_timed: bool,
     pub grant: GrantEvidence,
+}
+
+impl Operation {
+    /// One that took place between these times, and has no key or value yet.
+    pub fn new(f: Function, by: &str, kind: Kind, times_ns: std::ops::Range<i64>) -> Operation {
+        Operation {
+            f,
+            by: by.to_owned(),
+            kind,
+            key: DEFAULT_LOCK.into(),
+            value: Value::Null,
+            token: None,
+            seq: None,
+            ttl_ms: None,
+            error: None,
+            begin_ns: times_ns.start,
+            end_ns: times_ns.end,
+            is_timed: true,
+            grant: GrantEvidence::Reported,
+        }
+    }
 }
 
 /// The context for parsing the lines of one source.

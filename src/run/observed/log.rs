@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::aim::PauseTimer;
 use super::aim_by_lines::LineAim;
+use super::effects::{Ledger, Load, TrialRecord};
 use super::line::{Function, Operation};
 use super::matched::{MatchedLine, SLOW_INTERVAL_NS, work_interval_ns};
 use super::terms;
@@ -56,6 +57,11 @@ pub(super) struct LogState {
     pub last_lines: BTreeMap<String, String>,
     pub line_aim: LineAim,
     pub job_aim: JobAim,
+    pub ledger: Ledger,
+    /// The label of the effects that stand for lines of work.
+    pub work_label: Option<String>,
+    pub trial: Option<TrialRecord>,
+    pub load: Load,
     /// A file that several nodes print.
     pub shared_file: Option<String>,
     /// The longest time between two of those lines before the history began.
@@ -268,6 +274,18 @@ impl ObservedLog {
 }
 
 impl LogState {
+    pub fn has_begun(&self) -> bool {
+        self.run.is_some()
+    }
+
+    /// Forgets the lines of work so far, and all that they have shown.
+    pub fn forget_work(&mut self) {
+        self.lines.retain(|line| !line.is_work());
+        self.operations.clear();
+        self.work_by_node.clear();
+        (self.claim, self.last_protected_work_ns) = (None, None);
+    }
+
     fn latest_holder_operation(&self) -> Option<&Operation> {
         self.operations.get(self.claim?)
     }

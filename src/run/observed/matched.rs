@@ -40,18 +40,25 @@ impl MatchedLine {
     pub fn is_work(&self) -> bool {
         self.meaning != Meaning::Leads
     }
+
+    pub fn unit(&self) -> Option<&str> {
+        match &self.meaning {
+            Meaning::Works(unit) => unit.as_deref(),
+            Meaning::Leads => None,
+        }
+    }
 }
 
 #[derive(Clone)]
 pub(super) struct Patterns {
-    works: Regex,
+    works: Option<Regex>,
     leads: Option<Regex>,
 }
 
 impl Patterns {
     pub fn of(source: &EventSource) -> Option<Patterns> {
-        Some(Patterns {
-            works: source.works.clone()?,
+        source.infers_work().then(|| Patterns {
+            works: source.works.clone(),
             leads: source.leads.clone(),
         })
     }
@@ -73,7 +80,7 @@ impl Patterns {
         let mut masked = line.as_bytes().to_vec();
         mask_before_cut(&mut masked, line.len());
         let masked = |span: Range<usize>| String::from_utf8_lossy(&masked[span]).into_owned();
-        if let Some(captures) = self.works.captures(line) {
+        if let Some(captures) = self.works.as_ref().and_then(|works| works.captures(line)) {
             kept = captures.get_match().range();
             let groups = || captures.iter().skip(1).flatten();
             let name = Vec::from_iter(groups().map(|group| group.as_str())).join(" ");
@@ -124,7 +131,7 @@ mod tests {
     #[test]
     fn groups_name_the_unit_and_colours_are_ignored() {
         let patterns = Patterns {
-            works: Regex::new(r"ran (\w+)(?: at (\d+))?$|idle").unwrap(),
+            works: Regex::new(r"ran (\w+)(?: at (\d+))?$|idle").ok(),
             leads: Regex::new("leading").ok(),
         };
         let works = |unit: &str| Meaning::Works(Some(unit.to_owned()));
@@ -147,7 +154,7 @@ mod tests {
     fn only_the_match_is_kept_and_masked_units_stay_different() {
         systems::withheld::mask_everywhere(&["tenant-one", "tenant-two"].map(str::to_owned));
         let patterns = Patterns {
-            works: Regex::new(r"billed (\S+)").unwrap(),
+            works: Regex::new(r"billed (\S+)").ok(),
             leads: None,
         };
         let [one, two] = ["one", "two"]

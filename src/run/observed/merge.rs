@@ -3,22 +3,25 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 
 use checkers::account::WORK_INTERVAL;
 use history::{
     Event, EventRef, FaultEvent, Header, History, HistoryWriter, Kind, Lease, Process, Programs,
 };
-use policy::SharedWork;
+use policy::{HeldWrite, SharedWork};
 use serde_json::{Map, Value, json};
 
 use super::ObservedLog;
 use super::departures::{self, HolderNode};
+use super::effects::{self, Judgement};
 use super::grants::{inherit_tokens_and_ttls, mark_writes_without_grant};
 use super::late_lines::{self, Pause};
 use super::line::{Function, GrantEvidence, Operation};
 use super::log::LogState;
-use super::terms::{Calm, Terms};
+use super::terms::{self, Calm, Terms};
 use crate::base::sharing::logs::LAST_LINE;
+use crate::definitions::events::{WORK, WRITES};
 use crate::definitions::suite::{Cell, Expect};
 use crate::run::context::RunContext;
 use crate::run::error::error_in;
@@ -45,8 +48,12 @@ pub fn merge_observed(
     let mut operations = std::mem::take(&mut state.operations);
     let mut header = recorded.header.clone();
     let mut shows_two_leaders = true;
+    let mut effects = Judgement::default();
+    if cell.system.reads_accounts() {
+        effects = judge_effects(cell, &recorded, &mut state, &mut header);
+    }
     if cell.system.matched_log().is_some() {
-        let terms = infer_terms(cell, &recorded, &mut state, &mut header);
+        let terms = infer_terms(cell, &recorded, &effects, &mut state, &mut header);
         (operations, shows_two_leaders) = (terms.operations, terms.shows_two_leaders);
     }
     let source = cell.system.events();
@@ -56,6 +63,7 @@ pub fn merge_observed(
         source.is_some_and(|source| source.follow.is_some()) && cell.cluster.attach.is_none(),
     );
     let inherited = inherit_tokens_and_ttls(&mut operations);
+    operations.append(&mut effects.operations);
     let mut actors = state.nodes.clone();
     actors.retain(|node| operations.iter().any(|op| op.by == *node));
     let clients: Map<String, Value> = (0..)
@@ -108,10 +116,37 @@ pub fn merge_observed(
     inherited
 }
 
+/// Turns the effects into operations, and notes in the header what they show about the application.
+fn judge_effects(
+    cell: &Cell,
+    recorded: &History,
+    state: &mut LogState,
+    header: &mut Header,
+) -> Judgement {
+    let on_log_clock = |ns: u64| state.zero_ns + ns.min(recorded.end()).cast_signed();
+    let faults = recorded.faults();
+    let times = faults
+        .iter()
+        .map(|it| on_log_clock(it.begin_time())..on_log_clock(it.end_time()));
+    let times: Vec<Range<i64>> = times.collect();
+    let judgement = effects::judge(cell, state, &times);
+    for (name, value) in [
+        (WORK, json!(judgement.work)),
+        (WRITES, json!(judgement.writes)),
+        (HeldWrite::PARAM, json!(judgement.held_write)),
+    ] {
+        if !value.is_null() {
+            header.params.insert(name.to_owned(), value);
+        }
+    }
+    judgement
+}
+
 /// Turns the matched lines into terms, and notes in the header what they cannot show.
 fn infer_terms(
     cell: &Cell,
     recorded: &History,
+    effects: &Judgement,
     state: &mut LogState,
     header: &mut Header,
 ) -> Terms {
@@ -145,18 +180,22 @@ fn infer_terms(
             }));
         }
     }
-    let (terms, may_be_late) = late_lines::infer(&state.lines, calm, &pauses);
+    let (terms, may_be_late) = if cell.system.events().is_some_and(|it| it.works.is_none()) {
+        (terms::infer(&state.lines, calm, &[]), false)
+    } else {
+        late_lines::infer(&state.lines, calm, &pauses)
+    };
     let params = &mut header.params;
     let interval_ms = terms.interval_ns.unsigned_abs().div_ceil(1_000_000);
     params.insert(WORK_INTERVAL.to_owned(), interval_ms.into());
-    if may_be_late {
+    if may_be_late && !effects.replaces_log {
         params.insert(policy::LATE_LINES.to_owned(), true.into());
     }
     if !terms.shows_two_leaders {
         let claims = state.unmatched_claims.values();
         let shared = if claims.filter(|&&ns| ns < calm.until_ns).count() > 1 {
             SharedWork::Claimed
-        } else if terms.operations.iter().any(|op| op.f == Function::Run) {
+        } else if effects.shows_harm || terms.operations.iter().any(|op| op.f == Function::Run) {
             SharedWork::Named
         } else {
             SharedWork::Unnamed
@@ -195,6 +234,10 @@ fn drop_inapplicable_checkers(
     header: &mut Header,
 ) {
     let has = |f| operations.iter().any(|op| op.f == f);
+    let has_change_with = |field| {
+        let mut changes = operations.iter().filter(|op| op.f == Function::Change);
+        changes.any(|op| op.value.get(field).is_some())
+    };
     let has_leases = operations.iter().any(|op| op.ttl_ms.is_some());
     let has_grants = (operations.iter()).any(|op| op.f == Function::Acquire && op.kind == Kind::Ok);
     // An expected stale write implies a holder that outstayed its lease.
@@ -214,6 +257,10 @@ fn drop_inapplicable_checkers(
         ),
         ("mutual-exclusion", has_leases || has_unknown_leases),
         ("job-once", has(Function::Run)),
+        ("effect-once", has_change_with(checkers::effects::UNITS)),
+        ("late-overwrites", has_change_with(checkers::effects::ROW)),
+        ("lost-work", has(Function::Load)),
+        ("own-check", has(Function::Check)),
     ];
 
     for (checker, _) in applicable.into_iter().filter(|(_, applies)| !applies) {
@@ -302,7 +349,9 @@ fn invoke_and_completion_values(op: &Operation, zero_ns: i64) -> (Value, Value) 
     let ttl_ms = op.ttl_ms.map(|ms| ms.saturating_sub(elapsed_ms));
     let (mut input, mut output) = match op.f {
         Function::Run if op.value.is_null() => return ("once".into(), "once".into()),
-        Function::Run => return (op.value.clone(), op.value.clone()),
+        Function::Run | Function::Change | Function::Load | Function::Check => {
+            return (op.value.clone(), op.value.clone());
+        }
         Function::Acquire => (
             json!({ Lease::TTL_MS: op.ttl_ms }),
             json!({ "token": op.token, Lease::TTL_MS: ttl_ms, history::NUMBERED: op.value[history::NUMBERED] }),

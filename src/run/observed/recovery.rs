@@ -13,7 +13,7 @@ use systems::roles::SERVERS;
 use tokio::time::{Instant, sleep};
 
 use super::log::{ObservedLog, POLL};
-use super::{SILENCE_HINT, shared_log};
+use super::{SILENCE_HINT, effects, shared_log};
 use crate::definitions::suite::Cell;
 use crate::run::deploy::find_node;
 use crate::run::exits::Exits;
@@ -85,6 +85,8 @@ impl<'a> RecoveryCheck<'a> {
             self.await_slow_job().await;
             self.watch_resumed_work().await;
             self.watch_restarted_replicas().await;
+            effects::await_load(self.log).await;
+            effects::run_check(self.cell, self.cluster, self.log).await?;
             self.stage = Stage::Proving(self.replicas_to_prove(), self.recent_ns());
         }
         self.prove_replicas().await
@@ -163,8 +165,15 @@ impl<'a> RecoveryCheck<'a> {
         } else {
             Symptom::Unobserved
         };
-        let why = match self.log.state().lines[..] {
-            [] => format!("no more work was reported ({SILENCE_HINT})"),
+        let state = self.log.state();
+        let has_pattern = self
+            .cell
+            .system
+            .events()
+            .is_some_and(|it| it.works.is_some());
+        let why = match (&state.lines[..], &state.work_label) {
+            (_, Some(label)) if !has_pattern => format!("no more {label} was accepted"),
+            ([], _) => format!("no more work was reported ({SILENCE_HINT})"),
             _ => "no more lines matched `works`".to_owned(),
         };
         Some(Unready::new(symptom, None, why))

@@ -9,7 +9,7 @@ use history::Kind;
 use serde_json::{Value, json};
 
 use super::late_lines::Pause;
-use super::line::{DEFAULT_LOCK, Function, GrantEvidence, Operation};
+use super::line::{Function, Operation};
 use super::matched::{MatchedLine, Meaning, work_interval_ns};
 
 const MS: i64 = 1_000_000;
@@ -268,19 +268,9 @@ pub(super) fn operation(
     value: Value,
 ) -> Operation {
     Operation {
-        f,
-        by: line.node.clone(),
-        kind: Kind::Ok,
-        key: DEFAULT_LOCK.into(),
         value,
         token,
-        seq: None,
-        ttl_ms: None,
-        error: None,
-        begin_ns,
-        end_ns: line.latest_ns,
-        is_timed: true,
-        grant: GrantEvidence::Reported,
+        ..Operation::new(f, &line.node, Kind::Ok, begin_ns..line.latest_ns)
     }
 }
 

@@ -1,6 +1,7 @@
 //! What an assessment of an application has of its own: the lease that times its events, the lines that
 //! show a risk, and the usual fixes.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use checkers::impact::{ApplicationWork, Work};
@@ -9,6 +10,7 @@ use report::impact::format_time;
 use report::published::document::{Block, Fact, Span, line};
 use systems::secrets::excerpt;
 
+use super::effects;
 use super::observed::first_fault_ns;
 use super::record::{Assessment, EventResult};
 use super::rhythm::{ASSUMED_LEASE_MS, Rhythm};
@@ -32,6 +34,8 @@ const ELECTION: &str = "Check that all copies compete for the same lock, and tha
 const RECONNECT: &str = "Give each request to a store a timeout. After any error or lost lease, reconnect and go on, or \
     else exit, so that the copy is restarted";
 const LOST_SCHEDULE: &str = "If Redis forgot the jobs or their schedule, turn on appendonly";
+const LATE_ACKNOWLEDGEMENT: &str = "Remove a job from its queue only after it is done, and give a claim a time limit, after which \
+    another copy takes the job";
 const RELEASE: &str = "Give each lock and each claim of a job a time limit, after which another copy takes it. A lock of a \
     session lasts until the store gives up that session";
 const IDLE_COPY: &str = "Look at that copy's log. If it only waits for a lease of more than a minute, state that, as in \
@@ -56,12 +60,15 @@ impl Assessment {
         events.find(|result| result.event.measures_lease && result.obstacle.is_none())
     }
 
-    /// Removes the quotations that no pattern matched, for a report without the logs.
+    /// Removes the quotations that no pattern matched, and the values of rows, for a report without the logs.
     pub fn remove_unmatched_lines(&mut self) {
         for run in self.samples_mut() {
             let has_failed = run.failed_start.is_some();
             run.logged
                 .retain(|line| !has_failed && !line.contains(LAST));
+            for line in run.logged.iter_mut().chain(&mut run.observed.early_lines) {
+                line.truncate(effects::without_values(line).len());
+            }
         }
     }
 
@@ -176,12 +183,15 @@ fn quotes_of_harm(work: &ApplicationWork<'_>, times: Range<u64>) -> Option<Vec<S
     Some(around.map(|unit| quote(unit, work)).collect())
 }
 
-/// The program's lines that show the worst of a run: repeated work, or else two leaders, or else the longest stop.
+/// The program's lines that show the worst of a run: a stale write, repeated work, two leaders, lost work, or else the longest stop.
 pub fn quotes(history: &History, run: &Sample) -> Vec<String> {
     let Some(work) = ApplicationWork::of(history) else {
         return Vec::new();
     };
-    if let Some(lines) = quotes_of_harm(&work, first_fault_ns(history).unwrap_or(0)..u64::MAX) {
+    let harm = effects::quotes_of_stale_write(&work, |unit| quote(unit, &work))
+        .or_else(|| quotes_of_harm(&work, first_fault_ns(history).unwrap_or(0)..u64::MAX))
+        .or_else(|| effects::quotes_of_load_and_check(history));
+    if let Some(lines) = harm {
         return lines;
     }
     let mut quotes = Vec::new();
@@ -208,6 +218,9 @@ pub fn quotes(history: &History, run: &Sample) -> Vec<String> {
 
 /// The line that reported a unit of work, or else its operation. The line is the value of its write.
 fn text_of(unit: Work<'_>, all: &[Work<'_>]) -> String {
+    if unit.event.f() == checkers::effects::CHANGE {
+        return effects::text_of(unit.event);
+    }
     let value = unit.event.value();
     let line_of = |work: &Work<'_>| {
         work.event
@@ -288,13 +301,36 @@ pub fn fixes(all: &Assessment, result: &EventResult) -> Vec<Fact> {
     let mut figures = result.runs.iter().filter_map(Sample::application);
     let hit_leader = figures.any(|figures| figures.hit_leader);
     let mut fixes = Vec::new();
-    if risks.contains(&Risk::TwoLeaders) || risks.contains(&Risk::DoneTwice) {
+    let mut of_writes = Vec::new();
+    let mut objects = BTreeSet::new();
+    let harm = result.runs.iter().flat_map(|run| &run.observed.harm);
+    for harm in harm.filter(|harm| risks.contains(&harm.risk)) {
+        if objects.insert(harm.object()) {
+            of_writes.push(fact("usual fix", harm.fix(all.rhythm().shares_work)));
+        }
+    }
+    if !objects.is_empty() {
+        let names = Vec::from_iter(objects.into_iter().map(params::shell::quote)).join(",");
+        of_writes.push(fact(
+            "if that does no harm",
+            format!("Pass --harmless {names}"),
+        ));
+    } else if risks.contains(&Risk::TwoLeaders) || risks.contains(&Risk::DoneTwice) {
         fixes.push(match &event.fix {
             Some(fix) => fix.as_str(),
             None if event.faults.is_empty() => ELECTION,
             None if risks.contains(&Risk::TwoLeaders) => FENCING,
             None if event.store.is_some() && event.faults.iter().any(may_lose_data) => DURABILITY,
             None => IDEMPOTENCE,
+        });
+    }
+    if risks.contains(&Risk::LostWork) {
+        let forgets =
+            event.store.as_deref() == Some("redis") && event.faults.iter().any(may_lose_data);
+        fixes.push(if forgets {
+            LOST_SCHEDULE
+        } else {
+            LATE_ACKNOWLEDGEMENT
         });
     }
     let is_on_holder = event.faults.first().and_then(|it| it.target.as_deref()) == Some("holder");
@@ -318,9 +354,8 @@ pub fn fixes(all: &Assessment, result: &EventResult) -> Vec<Fact> {
             LONGER_LEASE
         });
     }
-    Vec::from_iter(
-        fixes
-            .into_iter()
-            .map(|fix| fact("usual fix", fix.trim_end_matches('.'))),
-    )
+    let general = fixes
+        .into_iter()
+        .map(|fix| fact("usual fix", fix.trim_end_matches('.')));
+    of_writes.into_iter().chain(general).collect()
 }

@@ -102,7 +102,16 @@ pub fn sentence(run: &Sample, risk: Risk) -> Option<String> {
             "No other server took over, so writes waited until the leader could serve them again"
         }
         // The verdict of the run explains these.
-        (Risk::DoneTwice | Risk::ClientTimeout | Risk::NoStart | Risk::Violation, _) => {
+        (
+            Risk::DoneTwice
+            | Risk::StaleWrite
+            | Risk::LostWork
+            | Risk::FailedCheck
+            | Risk::ClientTimeout
+            | Risk::NoStart
+            | Risk::Violation,
+            _,
+        ) => {
             return None;
         }
     };

@@ -14,7 +14,7 @@ fn column_of(all: &Assessment, risk: Risk) -> Option<usize> {
     match risk {
         Risk::NoService | Risk::LongOutage => Some(1),
         Risk::LostWrites if all.application.is_none() => Some(2),
-        Risk::TwoLeaders if all.application.is_some() => Some(2),
+        Risk::TwoLeaders | Risk::StaleWrite if all.application.is_some() => Some(2),
         Risk::DoneTwice | Risk::ClientTimeout => Some(3),
         _ => None,
     }
@@ -29,6 +29,9 @@ fn short_name(result: &EventResult, risk: Risk) -> &'static str {
         Risk::LostWrites => "lost writes",
         Risk::TwoLeaders => "two leaders",
         Risk::DoneTwice => "work done twice",
+        Risk::StaleWrite => "a stale write",
+        Risk::LostWork => "lost work",
+        Risk::FailedCheck => "a failed check",
         Risk::NoRecovery => "no recovery",
         Risk::NoService => "down until the repair",
         Risk::LongOutage => "over the target",

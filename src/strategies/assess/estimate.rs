@@ -44,7 +44,22 @@ pub fn sentence(
     let events = all.events[1..].iter();
     let events = events.filter(|result| result.obstacle.is_none() && !result.is_elsewhere);
     let others = events.filter(|result| !result.event.measures_lease);
-    let lengths = Vec::from_iter(others.filter_map(length_of));
+    let mut lengths = Vec::new();
+    for result in others {
+        let mut aimed = result.event.clone();
+        aimed.aim_at(
+            &all.events[0].runs[0].observed.writes,
+            all.rhythm().shares_work,
+            false,
+        );
+        if aimed.schedules.is_empty() {
+            lengths.extend(length_of(result));
+        } else if let Some(length) = length_of(result) {
+            // It waits for its write, and then for a takeover.
+            let waits = interval + Duration::from_millis(lease_ms);
+            lengths.extend(std::iter::repeat_n(length + waits, aimed.aims.len()));
+        }
+    }
     let longest = lengths.iter().copied().max().unwrap_or_default();
     let shared = lengths.iter().sum::<Duration>() / width.max(1) as u32;
     let of_lease = overhead + Duration::from_millis(lease_ms);

@@ -5,8 +5,11 @@ use checkers::impact::ApplicationWork;
 use checkers::suspicions::{Symptom, unready_servers};
 use deployments::configuration::Risk;
 use history::History;
-use policy::SharedWork;
+use policy::{HeldWrite, SharedWork};
 use serde::{Deserialize, Serialize};
+
+use super::harm::Harm;
+use crate::definitions::events::{WORK, WRITES, WriteKind};
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Observed {
@@ -23,6 +26,15 @@ pub struct Observed {
     pub early: Vec<Risk>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub early_lines: Vec<String>,
+    /// The label of the effects that show its work, and the kinds of its writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub work: Option<String>,
+    #[serde(default, rename = "write_kinds", skip_serializing_if = "Vec::is_empty")]
+    pub writes: Vec<WriteKind>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_write: Option<HeldWrite>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub harm: Vec<Harm>,
 }
 
 pub fn first_fault_ns(history: &History) -> Option<u64> {
@@ -49,7 +61,7 @@ impl Observed {
         }
         let repeats = work.repeated.iter().flatten();
         if repeats
-            .map(|[_, again]| again.event.time())
+            .map(|[first, again]| first.event.time().max(again.event.time()))
             .min()
             .is_some_and(is_early)
         {
@@ -57,7 +69,12 @@ impl Observed {
         }
         let mut suspicions = unready_servers(history).into_iter();
         let idle = suspicions.find(|it| it.symptom == Symptom::NoWork && it.violation.is_some());
+        let param = |name| history.header.params.get(name).cloned().unwrap_or_default();
         Observed {
+            work: serde_json::from_value(param(WORK)).unwrap_or_default(),
+            writes: serde_json::from_value(param(WRITES)).unwrap_or_default(),
+            held_write: HeldWrite::of(history),
+            harm: Harm::all_of(&work),
             work_interval_ms: history.header.param_u64(WORK_INTERVAL),
             shared_work: SharedWork::of(history),
             idle_copy: idle.and_then(|it| match it.subject {

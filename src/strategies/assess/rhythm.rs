@@ -34,7 +34,10 @@ impl Rhythm {
         let mut event = timed_by(&event, "lease", takeover_ms);
         let is_repeat =
             |fault: &FaultEntry| fault.fault == event.faults[0].fault && fault.on.is_some();
-        if event.of_application && event.faults.iter().skip(1).all(is_repeat) {
+        if event.of_application
+            && event.hold.is_none()
+            && event.faults.iter().skip(1).all(is_repeat)
+        {
             // Each waits for a job to aim at, for a takeover, and for the former leader to return.
             let each_ms = lease_ms * 3 / 2 + 2 * self.interval_ms.unwrap_or(0);
             let count = (REPEATS_MS_MAX / each_ms.max(1)).max(1);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::impact::{Outage, Resumed};
+use policy::HeldWrite;
 use records::result::{Exit, Known, Outcome};
 
 use super::drivers::{self, Wait};
@@ -81,6 +82,9 @@ impl Targets {
         if impact.two_leaders_ms > Some(0) {
             signs.insert(Risk::TwoLeaders, Sign::Certain);
         }
+        if run.observed.held_write == Some(HeldWrite::Blocked) {
+            signs.insert(Risk::NoService, Sign::Certain);
+        }
         let has_resumed = run.outage().is_some_and(|it| it.resumed != Resumed::Never);
         for violation in run.violations.iter().filter(|it| it.documented.is_none()) {
             let risk = match violation.property.as_str() {
@@ -92,7 +96,10 @@ impl Targets {
                 "crash" if run.has_failed_recovery => Risk::NoRecovery,
                 "split-brain" => Risk::TwoLeaders,
                 "stale-writes" | "mutual-exclusion" if run.is_of_application => Risk::TwoLeaders,
-                "job-once" if run.is_of_application => Risk::DoneTwice,
+                "job-once" | "effect-once" if run.is_of_application => Risk::DoneTwice,
+                "late-overwrites" => Risk::StaleWrite,
+                "lost-work" => Risk::LostWork,
+                "own-check" => Risk::FailedCheck,
                 _ => Risk::Violation,
             };
             // The row of the run without faults has it.
@@ -198,6 +205,17 @@ impl Targets {
             Status::Undecided
         } else if runs.iter().all(|it| it.was_untouched) {
             Status::NotTried
+        } else if !event.aims.is_empty() {
+            // Each write must have been tried.
+            let is_tried = |aim| {
+                runs.iter()
+                    .any(|run| run.target() == aim && run.has_verdict())
+            };
+            if (0..event.aims.len()).all(is_tried) {
+                Status::Met
+            } else {
+                Status::Undecided
+            }
         } else if 2 * self.count_measured(event, runs) > runs.len() {
             Status::Met
         } else {
@@ -249,6 +267,9 @@ impl Targets {
         } else if !untried.is_empty() {
             return untried;
         }
+        if !event.aims.is_empty() {
+            return self.missing_aims(event, runs);
+        }
         let left = RUNS.saturating_sub(runs.len());
         let status = self.status(event, runs);
         let for_verdict = match &status {
@@ -268,6 +289,31 @@ impl Targets {
             _ => 0,
         };
         vec![self.worst_target(event, runs); for_verdict.max(requested)]
+    }
+
+    /// Each aim has its own count of runs. One that is open only by chance, or by a fault of the host, gets a second.
+    fn missing_aims(self, event: &Event, runs: &[Sample]) -> Vec<usize> {
+        let mut missing = Vec::new();
+        for aim in 0..event.aims.len() {
+            let own = Vec::from_iter(runs.iter().filter(|run| run.target() == aim));
+            let is_open = |run: &&Sample| {
+                let is_certain = self
+                    .signs(event, run)
+                    .values()
+                    .all(|&sign| sign == Sign::Certain);
+                let is_explained = matches!(
+                    run.observed.held_write,
+                    Some(HeldWrite::Unnamed | HeldWrite::NoTakeover)
+                );
+                !is_certain || !run.has_verdict() && !is_explained
+            };
+            let least = event
+                .runs_min
+                .unwrap_or(1)
+                .max(1 + usize::from(own.iter().any(is_open)));
+            missing.extend(std::iter::repeat_n(aim, least.saturating_sub(own.len())));
+        }
+        missing
     }
 
     fn suspects_more(self, event: &Event, runs: &[Sample], proven: &BTreeSet<Risk>) -> bool {

@@ -131,6 +131,7 @@ impl Summarized for Assessment {
                 .filter(|(_, of_shard)| !of_shard.is_elsewhere)
             {
                 all.obstacle = own.obstacle;
+                all.event.aims = own.event.aims;
                 all.runs.extend(own.runs);
                 if let Some(changes) = own.changes {
                     all.changes.get_or_insert_default().extend(changes);

@@ -46,6 +46,9 @@ pub struct Sample {
     /// Whether the event had its second target.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_second_target: bool,
+    /// The index of its aim, if the event has some.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aim: Option<usize>,
     /// Whether its operations are the work of an observed application.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_application: bool,
@@ -139,6 +142,7 @@ impl Sample {
             was_untouched: result.outcome == Outcome::Inconclusive
                 && history.is_some_and(has_misplaced_fault),
             has_second_target: false,
+            aim: None,
             is_of_application,
             logged: Vec::new(),
             observed: history.map(Observed::of).unwrap_or_default(),
@@ -198,7 +202,7 @@ impl Sample {
 
     /// The index of the event's target.
     pub fn target(&self) -> usize {
-        usize::from(self.has_second_target)
+        self.aim.unwrap_or(usize::from(self.has_second_target))
     }
 
     pub fn application(&self) -> Option<ApplicationImpact> {

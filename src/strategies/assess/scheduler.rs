@@ -18,7 +18,7 @@ use super::sample::Sample;
 use super::search::{self, Plan, Series, WantedRun};
 use super::subject::{Modification, Subject};
 use super::{application, estimate, page, terminal};
-use crate::definitions::events::Event;
+use crate::definitions::events::{Event, WORK};
 use crate::runner::progress::{format_minutes, say};
 use crate::runner::{AtDeadline, Runner, Strategy, Task, store};
 use deployments::configuration::Change;
@@ -173,8 +173,10 @@ fn unless_stopped<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
 /// What the directories of its runs are called, before their numbers.
 fn name_of(series: &Series) -> String {
     let mut name = series.event.clone();
-    if series.target > 0 {
-        name += "-other";
+    match series.target {
+        0 => {}
+        1 => name += "-other",
+        target => name += &format!("-other{target}"),
     }
     if series.variant != Variant::default() {
         let variant = serde_json::json!(series.variant).to_string();
@@ -185,6 +187,9 @@ fn name_of(series: &Series) -> String {
 
 impl Scheduler<'_> {
     fn update_plan(&mut self) {
+        let source = self.experiments.subject.base.system.events();
+        let can_see_loss = source.is_some_and(|it| it.load.is_some() || it.check.is_some());
+        self.assessment.aim_at_writes(can_see_loss);
         let tries_remedies = self.extras.tries_remedies;
         self.plan = search::plan(
             self.assessment,
@@ -234,7 +239,11 @@ impl Scheduler<'_> {
         let is_row_complete =
             |result: &EventResult| targets.missing_runs(&result.event, &result.runs).is_empty();
         let was_complete = is_row_complete(result);
-        run.has_second_target = wanted.series.target > 0;
+        if result.event.aims.is_empty() {
+            run.has_second_target = wanted.series.target > 0;
+        } else {
+            run.aim = Some(wanted.series.target);
+        }
         let advice = || {
             self.experiments
                 .subject
@@ -351,6 +360,9 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
         let mut change = Candidate::combined(&wanted.set).change;
         if self.assessment.application.is_some() {
             change.rhythm = self.assessment.rhythm();
+            if let Some(label) = self.assessment.work_label() {
+                change.params.insert(WORK.to_owned(), label.as_str().into());
+            }
             // Each run of the measuring event waits equally long, so that a slow takeover is not cut short.
             if event.measures_lease || event.faults.is_empty() {
                 change.rhythm.lease_ms = None;

@@ -168,6 +168,9 @@ impl Subject {
         }
         let mut spec = self.modified_settings(change, servers);
         spec.faults = change.rhythm.time(event).faults;
+        if let Some(hold) = event.hold {
+            (spec.system_params).insert("hold".to_owned(), hold.to_string().into());
+        }
         // A loss of all data must be older than its target, or than what Linux keeps unsynced.
         if let (Some(target_ms), [fault]) = (self.targets.lost_ms_max, &mut spec.faults[..])
             && fault.fault == "power-loss"

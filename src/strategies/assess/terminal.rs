@@ -140,7 +140,12 @@ fn change_set(all: &Assessment, set: &ChangeSet) -> String {
 }
 
 pub fn print(dir: &Path, all: &Assessment) {
-    let mut text = format!("\n{}: {}\n\n", wording::subject(all), wording::totals(all));
+    let work = String::from_iter(all.describe_work().map(|work| format!(". {work}")));
+    let mut text = format!(
+        "\n{}: {}{work}\n\n",
+        wording::subject(all),
+        wording::totals(all)
+    );
     text += &line(
         all,
         wording::columns(all)

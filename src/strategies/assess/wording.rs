@@ -44,6 +44,9 @@ pub fn describe_risks(all: &Assessment, risks: &BTreeSet<Risk>) -> String {
         Risk::NoStart if is_application => "the service does not work",
         Risk::Violation if is_application => "the cluster breaks a guarantee",
         Risk::DoneTwice => "work is done twice",
+        Risk::StaleWrite => "a stale write replaces its successor's value",
+        Risk::LostWork => "work is lost",
+        Risk::FailedCheck => "your check fails",
         Risk::LostWrites => "acknowledged writes are lost",
         Risk::TwoLeaders => "two leaders accept writes",
         Risk::NoRecovery => "the cluster does not fully recover in time",
@@ -97,6 +100,7 @@ pub fn sign(all: &Assessment, result: &EventResult) -> [&'static str; 2] {
 fn harm_to_application(all: &Assessment, result: &EventResult) -> [String; 2] {
     let figures = || result.runs.iter().filter_map(Sample::application);
     let two_leaders = match figures().filter_map(|it| it.two_leaders_ms).max() {
+        _ if all.risks(result).contains(&Risk::StaleWrite) => "stale write".to_owned(),
         // An overlap of two grants has no work that would give it a length.
         None | Some(0) if all.risks(result).contains(&Risk::TwoLeaders) => "yes".to_owned(),
         None if result
@@ -207,6 +211,10 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
     let mut details = Vec::from_iter(describe_conditions(all, result));
     if !all.defects(result).is_empty() {
         details.push("your files show this risk".to_owned());
+    }
+    if !result.event.aims.is_empty() {
+        details.extend(super::effects::details(all, result));
+        return details;
     }
     details.extend(figures::outage_by_role(result));
     if result.runs.iter().any(|run| run.is_of_application) {
@@ -392,9 +400,10 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
         let documented = runs()
             .flat_map(|it| &it.violations)
             .find_map(|it| it.documented.as_deref());
-        let unpassed = runs()
-            .find(|it| it.outcome != policy::Outcome::Passed)
-            .map(|it| it.sentence.as_str());
+        let unpassed = runs().find(|it| it.outcome != policy::Outcome::Passed);
+        let aim = unpassed.and_then(|run| result.event.aims.get(run.target()));
+        let write = String::from_iter(aim.map(|aim| format!(" ({})", aim.write.name)));
+        let unpassed = unpassed.map(|it| it.sentence.as_str());
         let (label, why) = match all.status_of_copy(result) {
             _ if all.is_overshadowed(result) => ("undecided", Some("the service fails even without it")),
             // The note of its condition says why.
@@ -407,7 +416,7 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
             Status::Met => ("one run", unpassed),
             _ => continue,
         };
-        facts.extend(why.map(|why| fact(label, format!("{}: {why}", result.event.title))));
+        facts.extend(why.map(|why| fact(label, format!("{}{write}: {why}", result.event.title))));
     }
     let runs = all.events.iter().flat_map(|result| &result.runs);
     let procedures = runs.filter_map(|run| run.refusal.as_ref()?.procedure.as_ref());
@@ -454,7 +463,16 @@ fn describe_clients(all: &Assessment) -> String {
 }
 
 pub fn untested(all: &Assessment) -> String {
-    if all.application.is_some() {
+    if all.work_label().is_some() {
+        let has_load = all
+            .options
+            .iter()
+            .any(|option| option.starts_with("--load"));
+        let lost = if has_load { "" } else { ", lost work (--load)" };
+        return format!(
+            "high load{lost}, and writes that are rarer than its work, or that reach no store's account"
+        );
+    } else if all.application.is_some() {
         return "load, and what the log does not show, such as a lost job or a single stale write"
             .to_owned();
     }

@@ -118,3 +118,32 @@ impl Message {
         !self.keep_alive || step == "renew"
     }
 }
+
+/// A request of an observed application, or the reply that gives one its place in a store's order. Times
+/// are those of `CLOCK_MONOTONIC`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exchange {
+    pub at_ns: u64,
+    /// The client's port.
+    pub port: u16,
+    pub server: String,
+    pub command: String,
+    /// Requests share it if they call the same statement, script or route on keys of the same shape. It is 0
+    /// for a request that cannot be held whole.
+    pub form: u32,
+    /// When a server last sent the client anything, so that the request rests on nothing newer.
+    pub known_ns: u64,
+    /// For a reply, the revision of etcd or the zxid of ZooKeeper that its request has created.
+    pub position: Option<u64>,
+}
+
+/// What to do with the request of an observed application that the switch holds for a fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HoldEnding {
+    /// Delivers it, or stops waiting for one.
+    Release,
+    /// Loses it, and resets its connection.
+    Discard,
+    /// Keeps it, and resets the client's other connections.
+    ResetOthers,
+}

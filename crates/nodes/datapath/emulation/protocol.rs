@@ -29,6 +29,17 @@ pub enum TapRequest {
     TakeMessages,
     /// Runs a stage of a step trigger, a message fault or a connection limit, and returns its report.
     Act(Box<crate::actions::ActionCall>),
+    /// Returns the [`Exchange`](crate::actions::step::Exchange)s since the last such request. From the first
+    /// on, the tap keeps those in place of messages.
+    TakeExchanges,
+    /// Holds the next request of this form, or its reply, and is answered with the client's port then.
+    Hold {
+        fault: u64,
+        form: u32,
+        message: crate::actions::step::Direction,
+    },
+    /// Returns how many connections that has reset.
+    EndHold(u64, crate::actions::step::HoldEnding),
     /// Delivers the held replies, and is answered when the next one is held.
     HoldNextReply,
     /// Delivers the held replies, and holds no more.

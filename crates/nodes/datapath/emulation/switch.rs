@@ -266,7 +266,11 @@ impl Switch {
         for (peer, direction, frame) in std::mem::take(&mut tap.frames) {
             match direction {
                 Direction::Request => self.send(node, peer, &frame),
-                Direction::Reply => self.send(peer, node, &frame),
+                Direction::Reply => {
+                    if !self.gates[node].take_frame(peer, &frame, &mut self.responses) {
+                        self.send(peer, node, &frame);
+                    }
+                }
             }
         }
     }

@@ -6,6 +6,7 @@
 //! a late request still arrives after its sender has given up.
 
 mod decode;
+mod exchanges;
 mod flow;
 mod form;
 mod refusals;
@@ -19,6 +20,7 @@ use std::net::SocketAddrV4;
 
 use serde_json::{Value, json};
 
+use self::exchanges::{Exchanges, Identity};
 use self::flow::{Flow, Novelty};
 use self::refusals::Refusals;
 pub(super) use self::segment::VNET_HEAD_BYTES;
@@ -26,7 +28,7 @@ use self::segment::{ACK, RST, SYN, Segment};
 use self::transcript::Transcript;
 use super::protocol::TapRequest;
 use crate::actions::file_trigger::{Hold, HoldEnd};
-use crate::actions::step::{Direction, Message, MessageFault, RELEASED, Recording};
+use crate::actions::step::{Direction, HoldEnding, Message, MessageFault, RELEASED, Recording};
 use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 
@@ -41,6 +43,8 @@ pub(super) struct Tap {
     opened: u64,
     recording: Recording,
     transcript: Transcript,
+    /// What takes the place of the transcript on the node of an observed application.
+    exchanges: Option<Exchanges>,
     refusals: Refusals,
     /// The id of each trigger's unanswered `Arm` request, by fault number.
     armed: BTreeMap<u64, u64>,
@@ -154,8 +158,12 @@ impl Tap {
             Novelty::Empty => &[],
             Novelty::New(bytes) => bytes,
         };
-        let begun = flow.read(direction, bytes, &self.recording, now_ns);
-        let target = begun.as_ref().map(|(_, target)| *target);
+        let mut begun = flow.read(direction, bytes, &self.recording, now_ns);
+        let number = flow.number;
+        if let Some((message, identity)) = begun.take_if(|_| self.exchanges.is_some()) {
+            self.record_exchange(key, &message, identity);
+        }
+        let target = (begun.as_ref()).map(|(_, identity)| identity.map(|it| it.target));
         let (message, fired) = begun
             .map(|(message, _)| {
                 if self.refusals.is_overtaking(&message, bytes) {
@@ -174,9 +182,9 @@ impl Tap {
         if direction == Direction::Request {
             let forms = &mut self.transcript.forms;
             if let Some(target) = target {
-                forms.begin(flow.number, message.zip(target));
+                forms.begin(number, message.zip(target));
             }
-            forms.extend(flow.number, bytes, &self.recording.lock);
+            forms.extend(number, bytes, &self.recording.lock);
         }
         for (fault, trigger) in fired {
             self.blocks.insert(
@@ -202,6 +210,45 @@ impl Tap {
         });
         self.deliver_unblocked(now_ns);
         true
+    }
+
+    fn record_exchange(&mut self, flow: FlowKey, message: &Message, identity: Option<Identity>) {
+        let exchanges = self.exchanges.get_or_insert_default();
+        if let Some((fault, asked)) = exchanges.record(flow, message, identity) {
+            let block = Block {
+                flow,
+                direction: message.direction,
+                since_ns: message.at_ns,
+                message: None,
+                fault: Some(MessageFault::Delay),
+            };
+            self.blocks.insert(fault, block);
+            self.responses.push((asked, Ok(json!(flow.0.port()))));
+        }
+    }
+
+    /// Returns how many connections it has reset.
+    fn end_hold(&mut self, fault: u64, ending: HoldEnding) -> usize {
+        let waiting = self.exchanges.get_or_insert_default().cancel(fault);
+        let missed = Refusal::not_verified("the request did not come");
+        self.responses.extend(waiting.map(|id| (id, Err(missed))));
+        let Some(held) = self.blocks.get(&fault).map(|block| block.flow) else {
+            return 0;
+        };
+        let open = self.flows.iter().filter(|(_, flow)| flow.is_open());
+        let mut doomed = Vec::from_iter(open.map(|(key, _)| *key));
+        match ending {
+            HoldEnding::Release => doomed.clear(),
+            HoldEnding::Discard => doomed = vec![held],
+            HoldEnding::ResetOthers => doomed.retain(|key| *key != held),
+        }
+        if ending != HoldEnding::ResetOthers {
+            self.blocks.remove(&fault);
+        }
+        for &key in &doomed {
+            self.reset(key);
+        }
+        doomed.len()
     }
 
     /// Holds a segment without data if its connection must be silent, because a server takes the answer
@@ -244,6 +291,23 @@ impl Tap {
             // The switch gives these to the node's gate instead.
             TapRequest::HoldNextReply | TapRequest::PassReplies => Ok(Value::Null),
             TapRequest::TakeMessages => Ok(json!(std::mem::take(&mut self.transcript).finish())),
+            TapRequest::TakeExchanges => {
+                let exchanges = self.exchanges.get_or_insert_default();
+                Ok(json!(std::mem::take(&mut exchanges.unread)))
+            }
+            TapRequest::Hold {
+                fault,
+                form,
+                message,
+            } => {
+                let exchanges = self.exchanges.get_or_insert_default();
+                return exchanges.aim(fault, id, form, message);
+            }
+            TapRequest::EndHold(fault, ending) => {
+                let count = self.end_hold(fault, ending);
+                self.deliver_unblocked(now_ns);
+                Ok(json!(count))
+            }
             TapRequest::Act(call) => {
                 if let (Action::StepTrigger(trigger), Stage::Arm) = (&call.action, call.stage) {
                     self.transcript.triggers.insert(call.fault, trigger.clone());
@@ -302,7 +366,7 @@ impl Tap {
         let message = block
             .message
             .and_then(|at| self.transcript.messages.get(at));
-        if message.is_none_or(|it| it.delivered_ns.is_some()) {
+        if self.exchanges.is_none() && message.is_none_or(|it| it.delivered_ns.is_some()) {
             return Err(Refusal::not_verified("the message was delivered"));
         }
         let flow = block.flow;

@@ -73,21 +73,32 @@ impl System {
         self.settings.as_ref()
     }
 
+    /// The hook that prints each change that a server makes for an application, if any.
+    pub fn account_hook(&self) -> Option<&Hook> {
+        self.account.as_ref()
+    }
+
+    /// Whether an observed application is judged by the accounts of its stores.
+    pub fn reads_accounts(&self) -> bool {
+        self.events().is_some_and(|source| source.accounts)
+    }
+
     /// The source of observed operations, if any.
     pub fn events(&self) -> Option<&EventSource> {
         self.events.as_ref().map(Spanned::get_ref)
     }
 
-    /// The source of observed operations, if it is a log that patterns match.
+    /// The source of observed operations, if it is a log that patterns match, or that accompanies accounts.
     pub fn matched_log(&self) -> Option<&EventSource> {
-        self.events().filter(|source| source.works.is_some())
+        self.events().filter(|source| source.infers_work())
     }
 
-    /// Whether that log is the output of this service on this node.
+    /// Whether that log, or the list of the units that must be done, is the output of this service on this node.
     pub fn is_output_matched(&self, node: &str, service: &str) -> bool {
         self.matched_log().is_some_and(|source| {
             let followed = source.follow.as_deref().unwrap_or_default();
             self.is_on(&source.on, node) && followed.strip_suffix(".log") == Some(service)
+                || source.load.as_deref() == Some(service)
         })
     }
 
@@ -95,7 +106,7 @@ impl System {
     /// apart from it, so they are its replicas.
     pub fn application_role(&self) -> Option<&str> {
         let source = self.events()?;
-        if source.works.is_none() && self.client.get_ref() == super::schema::NO_CLIENT {
+        if !source.infers_work() && self.client.get_ref() == super::schema::NO_CLIENT {
             return Some(super::roles::SERVERS);
         }
         source.on.roles().first().map(String::as_str)
@@ -110,7 +121,7 @@ impl System {
         after_start
             .chain(self.setup().map(|setup| (&setup.run, &setup.on)))
             .chain(self.events().into_iter().flat_map(|source| {
-                let hooks = source.run.iter().chain(&source.setup);
+                let hooks = source.run.iter().chain(&source.setup).chain(&source.check);
                 hooks.map(|hook| (hook, &source.on))
             }))
     }
@@ -121,6 +132,7 @@ impl System {
             .map(|(hook, _)| hook)
             .chain(&self.diagnose)
             .chain(&self.settings)
+            .chain(&self.account)
     }
 
     /// The membership hooks, if any.
@@ -179,6 +191,7 @@ impl System {
             .chain(membership)
             .chain(&self.diagnose)
             .chain(&self.settings)
+            .chain(&self.account)
             .chain(self.lifecycle_hooks().map(|(hook, _)| hook))
             .map(|hook| hook.0.get_ref().as_str())
     }
@@ -212,13 +225,26 @@ impl System {
             ));
         }
         let events = source.get_ref();
-        if events.leads.is_some() && events.works.is_none() {
-            return Err(self.error_at(source.span(), "`leads` needs `works`"));
+        for (key, is_set) in [
+            ("leads", events.leads.is_some()),
+            ("setup", events.setup.is_some()),
+            ("load", events.load.is_some()),
+            ("check", events.check.is_some()),
+        ] {
+            if is_set && !events.infers_work() {
+                return Err(self.error_at(
+                    source.span(),
+                    format!("`{key}` needs `works` or `accounts`"),
+                ));
+            }
         }
-        if events.setup.is_some() && events.works.is_none() {
-            return Err(self.error_at(source.span(), "`setup` needs `works`"));
+        if let Some(load) = &events.load
+            && !(self.roles.iter()).any(|role| role.name == *load && role.nodes.len() == 1)
+        {
+            let message = "`load` must name a role of one node, whose service has the same name";
+            return Err(self.error_at(source.span(), message));
         }
-        if events.works.is_some() && (events.follow.is_none() || events.run.is_some()) {
+        if events.infers_work() && (events.follow.is_none() || events.run.is_some()) {
             let error = self.error_at(source.span(), "`works` matches the lines of `follow`");
             return Err(error.help("set `follow`, such as to \"app.log\", and remove `run`"));
         }

@@ -181,6 +181,7 @@ impl System {
             roles,
             diagnose: raw.diagnose,
             settings: raw.settings,
+            account: raw.account,
             setup: raw
                 .setup
                 .map(|setup| Shorthand::expand_to_full_form(setup, Setup::from_script)),

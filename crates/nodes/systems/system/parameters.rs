@@ -21,6 +21,9 @@ const EXCLUSIVE_LEADER: &str = "exclusive_leader";
 const LEASE: &str = "lease";
 const WORK_INTERVAL: &str = "work_interval";
 const SHARED_WORK: &str = "shared_work";
+const WORK: &str = "work";
+const HOLD: &str = "hold";
+const HARMLESS: &str = "harmless";
 const LOCK_DELAY: &str = "lock_delay";
 const EXPIRY_FACTOR: &str = "lease_expiry_factor";
 
@@ -161,6 +164,27 @@ impl System {
     /// Whether the parameter `shared-work` says that the replicas of an application take turns.
     pub fn shares_work(&self, params: &Params) -> bool {
         find_param(params, SHARED_WORK) == Some(&Value::Bool(true))
+    }
+
+    /// The label of the effects that show an application's work, from the parameter `work`; `None` if a run must learn it.
+    pub fn work_label(&self, params: &Params) -> Option<String> {
+        self.text_for_accounts(params, WORK).map(str::to_owned)
+    }
+
+    /// The write that a run holds, from the parameter `hold`.
+    pub fn held_write<'p>(&self, params: &'p Params) -> Option<&'p str> {
+        self.text_for_accounts(params, HOLD)
+    }
+
+    /// The tables, keys and routes whose effects are not judged, from the parameter `harmless`.
+    pub fn harmless_objects(&self, params: &Params) -> Vec<String> {
+        let names = self.text_for_accounts(params, HARMLESS).unwrap_or_default();
+        names.split_terminator(',').map(str::to_owned).collect()
+    }
+
+    fn text_for_accounts<'p>(&self, params: &'p Params, name: &str) -> Option<&'p str> {
+        let text = find_param(params, name)?.as_str()?;
+        (self.reads_accounts() && !text.is_empty()).then_some(text)
     }
 
     /// How long an abandoned lock may outlast its TTL, from the parameters `lease-expiry-factor`
@@ -351,6 +375,7 @@ impl System {
                 && find_param(&self.defaults, ELECTION_TIMEOUT).is_some())
             || (variable == LEASE && self.events.is_some())
             || ([WORK_INTERVAL, SHARED_WORK].contains(&variable) && self.matched_log().is_some())
+            || ([WORK, HOLD, HARMLESS].contains(&variable) && self.reads_accounts())
     }
 
     fn servers_use(&self, variable: &str) -> bool {

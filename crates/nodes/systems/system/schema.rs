@@ -34,6 +34,7 @@ pub(super) struct RawDefinition {
     pub(super) after_start: Option<Hook>,
     pub(super) diagnose: Option<Hook>,
     pub(super) settings: Option<Hook>,
+    pub(super) account: Option<Hook>,
     pub(super) setup: Option<Spanned<Shorthand<String, Setup>>>,
     pub(super) events: Option<Spanned<EventSource>>,
     pub(super) roles: Option<RawRoles>,
@@ -283,6 +284,20 @@ pub struct EventSource {
     /// Matches the line with which a replica says that it has become the leader.
     #[serde(default, deserialize_with = "deserialize_pattern")]
     pub leads: Option<Regex>,
+    /// Whether the application is judged by the accounts of its stores.
+    #[serde(default)]
+    pub accounts: bool,
+    /// The role and service that feed the application, and print the name of each unit that must be done.
+    pub load: Option<String>,
+    /// Runs on the first replica at the end of a run, and prints what breaks the team's own invariant.
+    pub check: Option<Hook>,
+}
+
+impl EventSource {
+    /// Whether schism itself tells the work of the replicas, from patterns or accounts.
+    pub fn infers_work(&self) -> bool {
+        self.works.is_some() || self.accounts
+    }
 }
 
 fn deserialize_pattern<'de, D: Deserializer<'de>>(

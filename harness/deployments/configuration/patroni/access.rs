@@ -10,8 +10,8 @@ use super::super::{NoteKind, Setting, hosts, nested};
 use super::members::{Member, is_specific};
 use super::{Dynamic, HBA_FILE, items};
 
-/// Admits the role that `prepare.sql` creates.
-const CLIENT_RULE: &str = "host postgres schism all trust";
+/// Admits the roles that `prepare.sql` creates.
+const CLIENT_RULE: &str = "host postgres schism,schism_account all trust";
 /// What `initdb` writes, and `bootstrap.pg_hba` adds to.
 const INITDB_RULES: [&str; 6] = [
     "local all all trust",

@@ -86,6 +86,7 @@ pub fn build(
     };
     definition.set(&["setup"], format!("exec {{{{schism | quote}}}} isolate --user postgres -- sh -e setup.sh patronictl {standbys} --set loop_wait={}{pause}", dynamic.loop_wait_s));
     definition.environment("client-user", "schism");
+    definition.environment("account-user", "schism_account");
     definition.environment("keep-connections", "yes");
     definition.environment("needs-synchronous-standby", &(standbys > 0).to_string());
 

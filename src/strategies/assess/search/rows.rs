@@ -76,6 +76,10 @@ impl<'a> Search<'a> {
             if !is_selected(result) || self.catalogue.election_ms(set, result).is_none() {
                 continue;
             }
+            // An event on writes may turn out to have none.
+            if result.obstacle.is_some() && !result.event.schedules.is_empty() {
+                continue;
+            }
             let runs = result.runs_of(&variant);
             let targets = self.all.targets.missing_runs(&result.event, runs);
             for &target in &targets {

@@ -9,6 +9,7 @@
 
 mod grpc;
 mod http;
+mod mysql;
 mod parser;
 mod postgres;
 mod redis;
@@ -17,6 +18,7 @@ mod tests;
 mod tls;
 mod zookeeper;
 
+use super::exchanges::Identity;
 use parser::{BUFFER_BYTES_MAX, Parser, Rank, Segment, Stop};
 
 /// The content of one segment.
@@ -30,8 +32,7 @@ pub(super) enum Decoded {
         command: String,
         is_keep_alive: bool,
         text: String,
-        /// The digest of the command, with the script, statement or route that it calls.
-        target: u64,
+        identity: Identity,
     },
 }
 
@@ -68,7 +69,11 @@ impl Decoder {
         }
         match segment.command {
             Some(command) => Decoded::Message {
-                target: super::form::digest((&command.name, command.target)),
+                identity: Identity {
+                    target: super::form::digest((&command.name, command.target)),
+                    position: segment.position,
+                    is_continued: segment.is_continued,
+                },
                 command: command.name,
                 is_keep_alive: command.rank == Rank::KeepAlive,
                 text: segment.descriptions.join("; "),
@@ -131,6 +136,7 @@ fn detect(is_request: bool, input: &[u8]) -> Result<Box<dyn Parser>, Stop> {
     Ok(match is_request {
         true if begins(&[grpc::PREFACE]) => Box::<grpc::Grpc>::default(),
         false if begins(&[grpc::SETTINGS]) => Box::<grpc::Grpc>::default(),
+        false if begins(mysql::GREETINGS) => Box::<mysql::Mysql>::default(),
         true if begins(http::OPENINGS) => Box::<http::Http>::default(),
         true if begins(postgres::OPENINGS) => Box::<postgres::Postgres>::default(),
         true if begins(redis::OPENINGS) => Box::<redis::Redis>::default(),

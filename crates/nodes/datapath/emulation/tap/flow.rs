@@ -1,7 +1,8 @@
 //! One TCP connection of a tapped node: finds its new bytes, and where its messages begin.
 
 use super::decode::{Decoded, Decoder};
-use super::segment::{Endpoint, Segment};
+use super::exchanges::Identity;
+use super::segment::{Endpoint, FIN, RST, Segment};
 use crate::actions::step::{Direction, Message, Recording};
 
 /// Without a decoder, a silence of this length also begins a message, as before a notification.
@@ -22,6 +23,8 @@ pub(super) struct Flow {
     /// For each direction, the frames that overtook an earlier one, each with its sequence number.
     early: [Vec<(u32, Vec<u8>)>; 2],
     pub is_reset: bool,
+    /// Whether one of its ends has closed or reset it.
+    is_closed: bool,
     /// The direction and time of the last data in this step.
     pub last_data: Option<(Direction, u64)>,
     decoder: Decoder,
@@ -48,12 +51,18 @@ impl Flow {
             delivered: [0; 2],
             early: Default::default(),
             is_reset: false,
+            is_closed: false,
             last_data: None,
             decoder: Decoder::default(),
         }
     }
 
+    pub fn is_open(&self) -> bool {
+        !self.is_reset && !self.is_closed
+    }
+
     pub fn advance<'f>(&mut self, direction: Direction, segment: &Segment<'f>) -> Novelty<'f> {
+        self.is_closed |= segment.has(FIN | RST);
         if segment.end() == segment.seq {
             return Novelty::Empty;
         }
@@ -87,18 +96,18 @@ impl Flow {
         Some(early.remove(index).1)
     }
 
-    /// The message that these new bytes begin, if they begin one, and its target if it is decoded.
+    /// The message that these new bytes begin, if they begin one, and its identity if it is decoded.
     pub fn read(
         &mut self,
         direction: Direction,
         bytes: &[u8],
         recording: &Recording,
         now_ns: u64,
-    ) -> Option<(Message, Option<u64>)> {
+    ) -> Option<(Message, Option<Identity>)> {
         if bytes.is_empty() {
             return None;
         }
-        let (command, keep_alive, text, target) =
+        let (command, keep_alive, text, identity) =
             match self
                 .decoder
                 .decode(direction == Direction::Request, bytes, &recording.lock)
@@ -108,8 +117,8 @@ impl Flow {
                     command,
                     is_keep_alive,
                     text,
-                    target,
-                } => (command, is_keep_alive, text, Some(target)),
+                    identity,
+                } => (command, is_keep_alive, text, Some(identity)),
                 Decoded::Opaque => match self.last_data.replace((direction, now_ns)) {
                     Some((last, at_ns)) if last == direction && now_ns - at_ns < SILENCE_NS => {
                         return None;
@@ -138,6 +147,6 @@ impl Flow {
             delivered_ns: None,
             fault: None,
         };
-        Some((message, target))
+        Some((message, identity))
     }
 }

@@ -116,9 +116,15 @@ impl Parser for Grpc {
             if call.is_etcd && messages.left == 0 && messages.prefix.is_empty() {
                 segment
                     .describe(|_| etcd::describe(&call.command.name, is_request, &input[..length]));
+                if !is_request && segment.position.is_none() {
+                    segment.position = etcd::revision(&call.command.name, &input[..length]);
+                }
             }
             if call.messages[side].advance(&input[..length]) {
                 segment.add(&call.command);
+                segment.is_continued |= is_request
+                    && call.command.rank == Rank::Ordinary
+                    && !segment.opened_streams.contains(&frame.stream);
             }
         }
         Ok(length + if frame.left == 0 { frame.padding } else { 0 })
@@ -159,6 +165,7 @@ impl Grpc {
                 self.header_block.extend(fragment.ok_or(Stop::Incomplete)?);
                 if has(END_HEADERS) {
                     self.begin_call(stream)?;
+                    segment.opened_streams.push(stream);
                 }
             }
             HEADERS if has(END_STREAM) => {

@@ -105,12 +105,30 @@ impl Http {
         let command = self.asked.pop_front().ok_or(Stop::Unknown)?;
         segment.add(&command);
         segment.describe(|_| Some(format!("status {}", response.code?)));
+        segment.position = revision_of_etcd(&command.name, &input[length..]);
         if command.name.starts_with("HEAD ") || matches!(response.code, Some(204 | 304)) {
             return Ok((length, Part::Head));
         }
         // A body without a length ends with the connection.
         Ok(with_body(length, response.headers).unwrap_or((usize::MAX, Part::Head)))
     }
+}
+
+/// The revision that a request to etcd's gateway has created, by the start of its reply.
+fn revision_of_etcd(command: &str, body: &[u8]) -> Option<u64> {
+    let proof = match command.strip_prefix("POST /v3/kv/")? {
+        "put" => "",
+        "txn" => r#""succeeded":true"#,
+        "deleterange" => r#""deleted":"#,
+        _ => return None,
+    };
+    let body = String::from_utf8_lossy(body).replace(' ', "");
+    let (_, rest) = body.split_once(r#""revision":""#)?;
+    rest.split('"')
+        .next()
+        .filter(|_| rest.contains(proof))?
+        .parse()
+        .ok()
 }
 
 fn complete<T, E>(parsed: Result<Status<T>, E>) -> Result<T, Stop> {

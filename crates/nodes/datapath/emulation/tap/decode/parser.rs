@@ -67,6 +67,12 @@ pub(super) struct Segment {
     /// The name of the workload's lock, or nothing.
     pub lock: String,
     pub is_encrypted: bool,
+    /// The store's number for the change that a reply confirms.
+    pub position: Option<u64>,
+    /// The HTTP/2 streams whose headers it has.
+    pub opened_streams: Vec<usize>,
+    /// Whether an earlier segment had the headers of its request.
+    pub is_continued: bool,
 }
 
 impl Segment {

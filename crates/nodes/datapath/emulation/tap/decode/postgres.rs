@@ -180,7 +180,7 @@ fn describe_reply(kind: u8, body: &[u8]) -> Option<String> {
 }
 
 /// Names a query by its first statement that does more than begin a transaction.
-fn sql_command(sql: &[u8], lock: &str) -> Command {
+pub(super) fn sql_command(sql: &[u8], lock: &str) -> Command {
     fn after<'a>(text: &'a str, end: &str) -> &'a str {
         text.split_once(end).map_or("", |(_, rest)| rest)
     }

@@ -13,6 +13,8 @@ const WATCH_XID: i32 = -1;
 const BEGIN_WITH_PATH: &[i32] = &[
     1, 2, 3, 4, 5, 6, 7, 8, 9, 12, 13, 15, 17, 18, 19, 21, 103, 106,
 ];
+/// The opcodes of the requests that change nodes.
+const CHANGES: &[i32] = &[1, 2, 5, 14, 15, 19, 21];
 /// A reply's length, xid, zxid and error code.
 const REPLY_HEAD_BYTES: usize = 20;
 const CHILDREN_MAX: usize = 8;
@@ -51,6 +53,10 @@ impl Parser for ZooKeeper {
             let opcode = *self.opcodes.get(&xid).ok_or(Stop::Unknown)?;
             segment.add(&command(opcode));
             segment.describe(|_| describe_reply(opcode, frame));
+            if CHANGES.contains(&opcode) && matches!(number(frame, REPLY_HEAD_BYTES - 4, 4), Ok(0))
+            {
+                segment.position = number(frame, 8, 8).ok().map(|zxid| zxid as u64);
+            }
             // A negative id, such as that of pings, is shared by all requests of its kind.
             if xid >= 0 {
                 self.opcodes.remove(&xid);

@@ -32,6 +32,19 @@ pub(super) fn describe(method: &str, is_request: bool, data: &[u8]) -> Option<St
     })
 }
 
+/// The revision that the request of this reply has created, if it has changed anything.
+pub(super) fn revision(method: &str, data: &[u8]) -> Option<u64> {
+    let body = data.get(5..)?;
+    // The second field is `deleted` or `succeeded`.
+    let has_changed = match method {
+        "Put" => true,
+        "DeleteRange" | "Txn" => field(body, 2, VARINT).is_some(),
+        _ => false,
+    };
+    let header = field(body, 1, BYTES).filter(|_| has_changed)?;
+    varint(&mut field(header, 3, VARINT)?)
+}
+
 const VARINT: u64 = 0;
 const BYTES: u64 = 2;
 

@@ -1,0 +1,250 @@
+use cluster::actions::step::Exchange;
+use serde_json::{Value, json};
+
+use super::harm::Overwrites;
+use super::ledger::Ledger;
+use super::profile::Profile;
+use super::units;
+use super::values::{as_time_s, shape_of};
+
+const MS: i64 = 1_000_000;
+const EPOCH_S: f64 = 1.8e9;
+/// `a` is frozen during this time.
+const FAULT_MS: [i64; 2] = [3000, 9000];
+
+/// Copies `a` and `b`, whose requests take effect in one store.
+struct Script(Ledger);
+
+fn time(ms: i64) -> f64 {
+    EPOCH_S + ms as f64 / 1e3
+}
+
+impl Script {
+    fn new() -> Script {
+        let mut ledger = Ledger::default();
+        ledger.epoch_s = EPOCH_S;
+        for (last, node) in [(1, "a"), (2, "b")] {
+            ledger
+                .replicas
+                .insert([10, 0, 0, last].into(), node.to_owned());
+        }
+        Script(ledger)
+    }
+
+    fn request(&mut self, node: &str, ms: i64, form: u32) {
+        let exchange = Exchange {
+            at_ns: (ms * MS).unsigned_abs(),
+            port: 7,
+            server: "n1".to_owned(),
+            command: String::new(),
+            form,
+            known_ns: (ms * MS).unsigned_abs(),
+            position: None,
+        };
+        self.0.add_exchange(node, "db", exchange, 0);
+    }
+
+    /// A change of a table, whose request was sent at the first time, and accepted at the second.
+    fn change(
+        &mut self,
+        node: &str,
+        [sent_ms, made_ms]: [i64; 2],
+        table: &str,
+        old: Value,
+        new: Value,
+    ) {
+        self.request(
+            node,
+            sent_ms,
+            1 + table.len() as u32 + u32::from(old.is_null()),
+        );
+        let line = json!({
+            "id": format!("{node} {sent_ms}"), "client": if node == "a" { "10.0.0.1:7" } else { "10.0.0.2:7" },
+            "time": time(made_ms), "verb": if old.is_null() { "INSERT" } else { "UPDATE" },
+            "table": table, "key": ["id"], "old": old, "new": new,
+        });
+        self.0
+            .add_line("db", serde_json::from_value(line).unwrap(), 0);
+        assert_eq!(self.0.attribute(0).len(), 1);
+    }
+
+    /// `a` makes ten changes, `b` takes over with ten more, and then one that `a` sent before its pause arrives.
+    fn with_late_write(
+        table: &str,
+        row_at: impl Fn(&str, i64, i64) -> Value,
+        is_update: bool,
+    ) -> Script {
+        let mut script = Script::new();
+        let mut old = if is_update {
+            row_at("a", 0, 0)
+        } else {
+            Value::Null
+        };
+        let steps = (1..=20).map(|step| {
+            if step <= 10 {
+                ("a", step, step * 290)
+            } else {
+                ("b", step, 2000 + step * 290)
+            }
+        });
+        for (node, step, ms) in steps.chain([("a", 11, 2990)]) {
+            let made_ms = if ms == 2990 { 8900 } else { ms + 1 };
+            let new = row_at(node, step, ms);
+            script.change(node, [ms, made_ms], table, old.clone(), new.clone());
+            if is_update {
+                old = new;
+            }
+        }
+        script
+    }
+
+    fn replaced(&self, shares_work: bool) -> Vec<String> {
+        let profile = Profile::new(&self.0, &[]);
+        let fault = FAULT_MS[0] * MS..FAULT_MS[1] * MS;
+        let overwrites = Overwrites::new(&profile, std::slice::from_ref(&fault), shares_work);
+        let all = profile
+            .effects
+            .iter()
+            .flat_map(|effect| overwrites.replaced_columns(effect));
+        all.map(str::to_owned).collect()
+    }
+
+    fn has_repeat(&self) -> bool {
+        let profile = Profile::new(&self.0, &[]);
+        let mut seen = std::collections::BTreeSet::new();
+        let mut all = units::find(&profile, FAULT_MS[0] * MS)
+            .into_iter()
+            .flatten();
+        !all.all(|unit| seen.insert(unit))
+    }
+}
+
+#[test]
+fn a_late_update_counts_for_its_value_but_not_for_its_time_or_its_writers_name() {
+    let status = |node: &str, _, ms| json!({"id": 1, "who": format!("host-{node}"), "seen": time(ms), "value": 5});
+    assert!(
+        Script::with_late_write("status", status, true)
+            .replaced(false)
+            .is_empty()
+    );
+    let price = |node: &str, step: i64, ms| json!({"id": 1, "who": node, "seen": time(ms), "amount": step * 37 % 101});
+    assert_eq!(
+        Script::with_late_write("prices", price, true).replaced(false),
+        ["amount"]
+    );
+}
+
+#[test]
+fn a_late_write_may_take_a_lease_that_has_expired_but_not_one_that_is_held() {
+    for (successor_ms, expected) in [(500, 0), (60_000, 3)] {
+        let lease = |node: &str, _, ms: i64| {
+            let (token, length_ms) = if node == "a" {
+                (1, 20_000)
+            } else {
+                (2, successor_ms)
+            };
+            json!({"id": 1, "holder": node, "token": token, "until": time(ms + length_ms)})
+        };
+        let replaced = Script::with_late_write("lease", lease, true).replaced(false);
+        assert_eq!(replaced.len(), expected, "{replaced:?}");
+    }
+}
+
+#[test]
+fn a_late_increment_is_harmless_only_among_copies_that_share_the_work() {
+    let count = std::cell::Cell::new(0);
+    let row = |_: &str, _, _| json!({"id": 1, "count": count.replace(count.get() + 10)});
+    let script = Script::with_late_write("balance", row, true);
+    assert_eq!(
+        [script.replaced(false).len(), script.replaced(true).len()],
+        [1, 0]
+    );
+}
+
+#[test]
+fn an_item_repeats_by_its_rising_number_but_not_by_chance_or_by_a_counter_of_its_process() {
+    let serial = std::cell::Cell::new(0);
+    let has_repeat = |columns: &dyn Fn(&str, i64) -> Value| {
+        let row = |node: &str, step, ms| {
+            let mut row = columns(node, step);
+            (row["id"], row["made"]) = (
+                serial.replace(serial.get() + 1).into(),
+                time(ms).floor().into(),
+            );
+            row
+        };
+        Script::with_late_write("items", row, false).has_repeat()
+    };
+    assert!(has_repeat(&|_, step| json!({"number": step})));
+    assert!(has_repeat(
+        &|_, step| json!({"body": format!(r#"{{"job": "job-{step}"}}"#)})
+    ));
+    assert!(!has_repeat(&|_, step| json!({"quantity": step * 7 % 5})));
+    let audit = |node: &str, step: i64| json!({"line": if node == "a" { step } else { step - 10 }, "what": format!("{node}{step}")});
+    assert!(!has_repeat(&audit));
+}
+
+#[test]
+fn what_a_store_has_lost_is_not_done_twice() {
+    let row = |node: &str, step, _| json!({"id": format!("{node}{step}"), "number": step});
+    let mut script = Script::with_late_write("items", row, false);
+    assert!(script.has_repeat());
+    let kept = Vec::from_iter(
+        (1..=10)
+            .map(|step| format!("a {}", step * 290))
+            .chain(["a 2990".to_owned()]),
+    );
+    script.0.add_line(
+        "db",
+        serde_json::from_value(json!({ "kept": kept })).unwrap(),
+        0,
+    );
+    assert!(!script.has_repeat());
+}
+
+#[test]
+fn the_work_is_what_a_job_adds_and_a_claim_stays_open_until_another_copy_takes_it() {
+    let mut script = Script::new();
+    let job = |id: i64, state: &str| json!({"id": id, "state": state});
+    for id in 1..=4 {
+        let at = |offset_ms| [id * 600 + offset_ms; 2].map(|ms| ms + 1);
+        let made = |[sent_ms, _]: [i64; 2]| [sent_ms, sent_ms + 1];
+        script.change("a", made(at(0)), "jobs", Value::Null, job(id, "running"));
+        if id < 4 {
+            script.change("a", made(at(100)), "mails", Value::Null, json!({"id": id}));
+            script.change(
+                "a",
+                made(at(200)),
+                "jobs",
+                job(id, "running"),
+                job(id, "done"),
+            );
+        }
+    }
+    let profile = Profile::new(&script.0, &[]);
+    assert_eq!(profile.main_work().as_deref(), Some("INSERT mails"));
+    assert!(profile.has_open_rows("a", 3000 * MS));
+    script.change("b", [8000, 8001], "jobs", job(4, "running"), job(4, "done"));
+    assert!(!Profile::new(&script.0, &[]).has_open_rows("a", 3000 * MS));
+}
+
+#[test]
+fn ids_leave_a_key_and_times_are_told_by_their_values() {
+    assert_eq!(shape_of("bull:{mail}:17:lock"), "bull:{mail}:*:lock");
+    assert_eq!(
+        shape_of("/v1/users/ann@example.org/cards"),
+        "/v1/users/*.org/cards"
+    );
+    for time in [
+        "1800000000",
+        "1800000000000",
+        "2027-01-15 08:00:00",
+        "2027-01-15T09:00:00+01:00",
+    ] {
+        assert_eq!(as_time_s(time), Some(EPOCH_S), "{time}");
+    }
+    assert_eq!(
+        [as_time_s("1800"), as_time_s("order 1800000000")],
+        [None; 2]
+    );
+}

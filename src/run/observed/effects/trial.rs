@@ -1,0 +1,330 @@
+//! Holds one write of an application in the switch, and decides when the fault on its sender has lasted long enough.
+//!
+//! No option says how long a framework locks a job. The hold lasts until another replica has worked, and has
+//! taken over every row that the sender had open.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cluster::Tap;
+use cluster::actions::step::{Direction, HoldEnding};
+use futures_util::future::select_ok;
+use policy::HeldWrite;
+use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::ledger::Effect;
+use super::profile::Profile;
+use crate::definitions::events::{Hold, Schedule};
+use crate::definitions::suite::Cell;
+use crate::run::observed::log::{ObservedLog, POLL};
+
+/// The number under which the switch holds the successor's write. No fault has it.
+const RIVAL: u64 = u64::MAX;
+/// A write must recur within this time, and a few intervals of work.
+const RECURS_WITHIN: Duration = Duration::from_secs(15);
+const TAKEOVER_WITHIN: Duration = Duration::from_secs(120);
+/// Job frameworks commonly lock a job for 30 s.
+const LONG_JOB_MIN: Duration = Duration::from_secs(35);
+/// The successor does this many units, so that its values differ from the held ones.
+const SUCCESSOR_UNITS: usize = 3;
+/// An account reports a change within this time.
+const REPORTED_WITHIN: Duration = Duration::from_millis(400);
+/// A standby asks for a lock that has become free within this time.
+const RETRY_MAX: Duration = Duration::from_secs(3);
+
+/// What a run remembers of its trial.
+#[derive(Clone)]
+pub(in crate::run::observed) struct TrialRecord {
+    /// [`HeldWrite::Accepted`] stands for any write that was tried, until the accounts tell more.
+    pub outcome: HeldWrite,
+    held: Option<Held>,
+    form: u32,
+}
+
+#[derive(Clone)]
+struct Held {
+    node: String,
+    port: u16,
+    since_ns: i64,
+}
+
+impl TrialRecord {
+    /// Whether the held request has made this effect.
+    pub(super) fn has_made(&self, effect: &Effect) -> bool {
+        self.held.as_ref().is_some_and(|held| {
+            let requests = [effect.statement, effect.commit].into_iter();
+            let mut own = requests.filter(|it| it.port == held.port && it.form == self.form);
+            let lag_ns = REPORTED_WITHIN.as_nanos() as i64 / 4;
+            effect.by == held.node
+                && own.any(|request| request.sent_ns <= held.since_ns)
+                && effect.made_ns > held.since_ns - lag_ns
+        })
+    }
+}
+
+pub struct Trial {
+    log: ObservedLog,
+    taps: BTreeMap<String, Tap>,
+    hold: Hold,
+    /// The number of the fault that hits the sender. An earlier one only provokes a takeover.
+    fault: u64,
+    lease: Duration,
+    shares_work: bool,
+    harmless: Vec<String>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    held: Option<Held>,
+    /// Waits for a write of the other replicas.
+    catcher: Option<JoinHandle<Option<Held>>>,
+    /// When the sender's other connections were reset, and when another replica first worked.
+    cut: Option<(Instant, usize)>,
+    resumed: Option<Instant>,
+}
+
+impl Trial {
+    /// `None` unless the cell holds a write.
+    pub fn of(cell: &Cell, log: &ObservedLog, taps: &BTreeMap<String, Tap>) -> Option<Trial> {
+        let (system, params) = (&cell.system, &cell.system_params);
+        let trial = Trial {
+            hold: system.held_write(params)?.parse().ok()?,
+            log: log.clone(),
+            taps: taps.clone(),
+            fault: cell.nemesis.faults.len() as u64,
+            lease: Duration::from_nanos(system.lease_ns(params).unwrap_or(0)),
+            shares_work: system.shares_work(params),
+            harmless: system.harmless_objects(params),
+            state: Mutex::default(),
+        };
+        trial.record(HeldWrite::Missed, None);
+        Some(trial)
+    }
+
+    fn record(&self, outcome: HeldWrite, held: Option<Held>) {
+        self.log.state().trial = Some(TrialRecord {
+            outcome,
+            held,
+            form: self.hold.form,
+        });
+    }
+
+    /// The replica that the next fault must hit, as soon as its write is held.
+    pub async fn victim(&self) -> Option<String> {
+        let mut state = self.state.lock().await;
+        if let Some(catcher) = state.catcher.take() {
+            state.held = catcher.await.ok().flatten();
+        } else if self.fault > 1 {
+            let leader = self.log.holder()?;
+            state.catcher = Some(self.catch_others(&leader, self.fault));
+            return Some(leader);
+        } else {
+            state.held = self.catch_write().await;
+        }
+        let held = state.held.clone()?;
+        if self.hold.schedule == Schedule::Raced {
+            state.catcher = Some(self.catch_others(&held.node, RIVAL));
+        }
+        self.record(HeldWrite::NoTakeover, Some(held.clone()));
+        Some(held.node)
+    }
+
+    fn catch_others(&self, node: &str, fault: u64) -> JoinHandle<Option<Held>> {
+        let mut others = self.taps.clone();
+        others.remove(node);
+        let (log, form, within) = (self.log.clone(), self.hold.form, self.takeover_within());
+        tokio::spawn(
+            async move { catch(&log, &others, fault, form, Direction::Request, within).await },
+        )
+    }
+
+    /// A standby may send the same request without any effect, so the replicas that have made it come first.
+    fn senders(&self) -> BTreeMap<String, Tap> {
+        let state = self.log.state();
+        let mut effects = state.ledger.effects.iter().rev();
+        let latest =
+            effects.find(|it| [it.statement.form, it.commit.form].contains(&self.hold.form));
+        let mut taps = self.taps.clone();
+        taps.retain(|node, _| self.shares_work || latest.is_none_or(|effect| effect.by == *node));
+        taps
+    }
+
+    /// A reply is worth holding only if its request has had an effect.
+    async fn catch_write(&self) -> Option<Held> {
+        let message = self.hold.schedule.message();
+        let deadline = Instant::now() + RECURS_WITHIN + 3 * self.log.work_interval();
+        loop {
+            let within = deadline.saturating_duration_since(Instant::now());
+            let held = catch(
+                &self.log,
+                &self.senders(),
+                self.fault,
+                self.hold.form,
+                message,
+                within,
+            )
+            .await?;
+            if message == Direction::Request || self.await_effect(&held).await {
+                return Some(held);
+            }
+            self.end_hold(&held.node, self.fault, HoldEnding::Release)
+                .await;
+        }
+    }
+
+    async fn await_effect(&self, held: &Held) -> bool {
+        let record = TrialRecord {
+            outcome: HeldWrite::Missed,
+            held: Some(held.clone()),
+            form: self.hold.form,
+        };
+        let deadline = Instant::now() + REPORTED_WITHIN;
+        while Instant::now() < deadline {
+            if (self.log.state().ledger.effects.iter().rev()).any(|it| record.has_made(it)) {
+                return true;
+            }
+            sleep(POLL).await;
+        }
+        false
+    }
+
+    /// Returns how many connections it has reset. The switch is gone only during teardown.
+    async fn end_hold(&self, node: &str, fault: u64, ending: HoldEnding) -> usize {
+        self.taps[node].end_hold(fault, ending).await.unwrap_or(0)
+    }
+
+    fn takeover_within(&self) -> Duration {
+        let least = match self.hold.schedule {
+            Schedule::LongJob if self.shares_work => LONG_JOB_MIN,
+            Schedule::LongJob => RETRY_MAX,
+            _ => TAKEOVER_WITHIN,
+        };
+        least.max(2 * self.lease) + self.log.work_interval()
+    }
+
+    /// Whether the fault must go on. If not, this ends the hold, so that a late write lands before its sender wakes up.
+    pub async fn is_undecided(&self, fault: u64) -> bool {
+        let mut state = self.state.lock().await;
+        let is_catching = state.catcher.as_ref().map(|catcher| !catcher.is_finished());
+        if fault < self.fault {
+            return is_catching == Some(true);
+        }
+        let Some(held) = state.held.clone() else {
+            return false;
+        };
+        if self.hold.schedule == Schedule::CrashBefore {
+            self.end_hold(&held.node, fault, HoldEnding::Discard).await;
+        }
+        let waited = Duration::from_nanos((self.log.now_ns() - held.since_ns).unsigned_abs());
+        let units = self.units_of_others(&held);
+        if units > 0 {
+            state.resumed.get_or_insert_with(Instant::now);
+        }
+        let rival = match state.catcher.take_if(|catcher| catcher.is_finished()) {
+            Some(catcher) => catcher.await.ok().flatten(),
+            None => None,
+        };
+        let outcome =
+            if rival.is_some() || self.taps.len() == 1 || self.has_taken_over(&held, units) {
+                HeldWrite::Accepted
+            } else if waited < self.takeover_within() {
+                // A frozen host keeps its sessions alive, and with them their locks.
+                let is_overdue =
+                    units == 0 && waited > 2 * self.lease + RETRY_MAX + self.log.work_interval();
+                if is_overdue && self.hold.schedule.pauses() && state.cut.is_none() {
+                    let count = self
+                        .end_hold(&held.node, fault, HoldEnding::ResetOthers)
+                        .await;
+                    state.cut = Some((Instant::now(), count));
+                }
+                return true;
+            } else if self.hold.schedule == Schedule::LongJob {
+                // It has kept its lease while it waited.
+                HeldWrite::Accepted
+            } else if units == 0 {
+                HeldWrite::Blocked
+            } else {
+                HeldWrite::NoTakeover
+            };
+        let resumed = state.resumed.unwrap_or_else(Instant::now);
+        let needed_cut = state.cut.is_some_and(|(at, count)| {
+            count > 0 && resumed - at < RETRY_MAX + self.log.work_interval()
+        });
+        self.record(
+            if needed_cut {
+                HeldWrite::Blocked
+            } else {
+                outcome
+            },
+            Some(held.clone()),
+        );
+        self.finish(&held, state.catcher.take()).await;
+        false
+    }
+
+    async fn finish(&self, held: &Held, catcher: Option<JoinHandle<Option<Held>>>) {
+        // The fault `message` ends its own hold.
+        if self.hold.schedule != Schedule::LongJob {
+            self.end_hold(&held.node, self.fault, HoldEnding::Release)
+                .await;
+            sleep(REPORTED_WITHIN / 2).await;
+        }
+        catcher.inspect(JoinHandle::abort);
+        for node in self.taps.keys() {
+            self.end_hold(node, RIVAL, HoldEnding::Release).await;
+        }
+    }
+
+    fn units_of_others(&self, held: &Held) -> usize {
+        let state = self.log.state();
+        let later = state
+            .lines
+            .iter()
+            .filter(|line| line.is_work() && line.earliest_ns > held.since_ns);
+        later.filter(|line| line.node != held.node).count()
+    }
+
+    fn has_taken_over(&self, held: &Held, units: usize) -> bool {
+        let units_min = if self.log.is_slow() {
+            1
+        } else {
+            SUCCESSOR_UNITS
+        };
+        let state = self.log.state();
+        units >= units_min
+            && !Profile::new(&state.ledger, &self.harmless).has_open_rows(&held.node, held.since_ns)
+    }
+}
+
+/// Holds the next such message of one of these replicas.
+async fn catch(
+    log: &ObservedLog,
+    taps: &BTreeMap<String, Tap>,
+    fault: u64,
+    form: u32,
+    message: Direction,
+    within: Duration,
+) -> Option<Held> {
+    let holds = taps.iter().map(|(node, tap)| {
+        Box::pin(async move {
+            let port = tap.hold(fault, form, message).await?;
+            Ok::<_, cluster::Error>(Held {
+                node: node.clone(),
+                port,
+                since_ns: log.now_ns(),
+            })
+        })
+    });
+    let first = timeout(within, select_ok(holds)).await;
+    let held = first.ok().and_then(Result::ok).map(|(held, _)| held);
+    for (node, tap) in taps {
+        if held.as_ref().is_none_or(|held| held.node != *node) {
+            // The switch is gone only during teardown.
+            let _ = tap.end_hold(fault, HoldEnding::Release).await;
+        }
+    }
+    held
+}
