@@ -267,6 +267,7 @@ pub fn is_harmless_parameter(system: &System, name: &str, value: &str) -> bool {
 fn encrypt_parameter(system: &System, name: &str, value: &str) -> Result<String, OtherKey> {
     if value.contains(PREFIX) && encryption::decrypt(value)? != value
         || is_harmless_parameter(system, name, value)
+        || system.is_parameter_of_accounts(name)
     {
         return Ok(value.to_owned());
     }

@@ -35,7 +35,8 @@ impl SuiteResolver<'_> {
         cell: &Cell,
         roster: &Roster,
     ) -> Result<bool, SpecError> {
-        let is_suitable = planned.effect().stops()
+        let holds_write = cell.system.reads_accounts() && planned.needs_holder(roster);
+        let is_suitable = (planned.effect().stops() || holds_write)
             && planned.for_ns.is_some()
             && planned.until.is_none()
             && planned.every.is_none()

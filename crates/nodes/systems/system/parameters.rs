@@ -182,6 +182,11 @@ impl System {
         names.split_terminator(',').map(str::to_owned).collect()
     }
 
+    /// Whether it is one of those three. They have only the names that a history has too.
+    pub fn is_parameter_of_accounts(&self, name: &str) -> bool {
+        self.reads_accounts() && [WORK, HOLD, HARMLESS].contains(&name)
+    }
+
     fn text_for_accounts<'p>(&self, params: &'p Params, name: &str) -> Option<&'p str> {
         let text = find_param(params, name)?.as_str()?;
         (self.reads_accounts() && !text.is_empty()).then_some(text)
@@ -375,7 +380,7 @@ impl System {
                 && find_param(&self.defaults, ELECTION_TIMEOUT).is_some())
             || (variable == LEASE && self.events.is_some())
             || ([WORK_INTERVAL, SHARED_WORK].contains(&variable) && self.matched_log().is_some())
-            || ([WORK, HOLD, HARMLESS].contains(&variable) && self.reads_accounts())
+            || self.is_parameter_of_accounts(variable)
     }
 
     fn servers_use(&self, variable: &str) -> bool {
