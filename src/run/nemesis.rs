@@ -362,7 +362,7 @@ impl Targets for LiveTargets {
     async fn is_failover_undecided(&self, fault: u64) -> bool {
         let application = self.application.as_ref();
         if let Some(trial) = application.and_then(|application| application.trial.as_ref()) {
-            return trial.is_undecided(fault).await;
+            return trial.is_undecided().await;
         }
         if application.is_some_and(|application| application.is_failover_undecided(fault)) {
             return true;

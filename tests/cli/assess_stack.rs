@@ -303,3 +303,26 @@ while True:
     let out = assess(dir.path(), &options, "/usr/bin/python3 worker.py", 1);
     assert_contains(&out, &["✗ redis refuses writes", "1 risk in 3 events"]);
 }
+
+#[test]
+fn a_virtual_environment_outside_the_directory_has_its_packages() {
+    let [dir, venv] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    write(venv.path(), "pyvenv.cfg", "home = /usr/bin");
+    write(venv.path(), "lib/package", "has its packages");
+    write(venv.path(), "bin/activate", "");
+    let python = venv.path().join("bin/python");
+    std::os::unix::fs::symlink("/bin/sh", &python).unwrap();
+    let package = venv.path().join("lib/package");
+    write(
+        dir.path(),
+        "main",
+        format!("cat {}; exit 1", package.display()),
+    );
+    let out = assess(
+        dir.path(),
+        "conclave",
+        &format!("{} main", python.display()),
+        3,
+    );
+    assert_contains(&out, &["has its packages"]);
+}

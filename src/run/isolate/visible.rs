@@ -117,6 +117,12 @@ impl Visible {
                 self.add_linked_dirs(parent);
             }
             // The interpreter of a virtual environment is a link to another installation.
+            if let Some(root) = parent
+                .parent()
+                .filter(|root| root.join("pyvenv.cfg").is_file())
+            {
+                self.add_below(root, BESIDE_BIN);
+            }
             for python in [path.join("python3"), parent.join("python3")] {
                 self.add_runtime(&python);
             }

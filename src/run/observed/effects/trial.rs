@@ -20,7 +20,8 @@ use crate::definitions::events::{Hold, Schedule};
 use crate::definitions::suite::Cell;
 use crate::run::observed::log::{ObservedLog, POLL};
 
-/// The number under which the switch holds the successor's write. No fault has it.
+/// The numbers under which the switch holds the write, and the successor's. The fault `message` needs its own.
+const OWN: u64 = 1;
 const RIVAL: u64 = u64::MAX;
 /// A write must recur within this time, and a few intervals of work.
 const RECURS_WITHIN: Duration = Duration::from_secs(15);
@@ -68,8 +69,8 @@ pub struct Trial {
     log: ObservedLog,
     taps: BTreeMap<String, Tap>,
     hold: Hold,
-    /// The number of the fault that hits the sender. An earlier one only provokes a takeover.
-    fault: u64,
+    /// Whether a first fault only provokes the takeover in which the write comes.
+    provokes_takeover: bool,
     lease: Duration,
     shares_work: bool,
     harmless: Vec<String>,
@@ -94,7 +95,7 @@ impl Trial {
             hold: system.held_write(params)?.parse().ok()?,
             log: log.clone(),
             taps: taps.clone(),
-            fault: cell.nemesis.faults.len() as u64,
+            provokes_takeover: cell.nemesis.faults.len() > 1,
             lease: Duration::from_nanos(system.lease_ns(params).unwrap_or(0)),
             shares_work: system.shares_work(params),
             harmless: system.harmless_objects(params),
@@ -117,9 +118,9 @@ impl Trial {
         let mut state = self.state.lock().await;
         if let Some(catcher) = state.catcher.take() {
             state.held = catcher.await.ok().flatten();
-        } else if self.fault > 1 {
+        } else if self.provokes_takeover {
             let leader = self.log.holder()?;
-            state.catcher = Some(self.catch_others(&leader, self.fault));
+            state.catcher = Some(self.catch_others(&leader, OWN));
             return Some(leader);
         } else {
             state.held = self.catch_write().await;
@@ -161,7 +162,7 @@ impl Trial {
             let held = catch(
                 &self.log,
                 &self.senders(),
-                self.fault,
+                OWN,
                 self.hold.form,
                 message,
                 within,
@@ -170,8 +171,7 @@ impl Trial {
             if message == Direction::Request || self.await_effect(&held).await {
                 return Some(held);
             }
-            self.end_hold(&held.node, self.fault, HoldEnding::Release)
-                .await;
+            self.end_hold(&held.node, OWN, HoldEnding::Release).await;
         }
     }
 
@@ -206,17 +206,13 @@ impl Trial {
     }
 
     /// Whether the fault must go on. If not, this ends the hold, so that a late write lands before its sender wakes up.
-    pub async fn is_undecided(&self, fault: u64) -> bool {
+    pub async fn is_undecided(&self) -> bool {
         let mut state = self.state.lock().await;
-        let is_catching = state.catcher.as_ref().map(|catcher| !catcher.is_finished());
-        if fault < self.fault {
-            return is_catching == Some(true);
-        }
         let Some(held) = state.held.clone() else {
-            return false;
+            return state.catcher.as_ref().is_some_and(|it| !it.is_finished());
         };
         if self.hold.schedule == Schedule::CrashBefore {
-            self.end_hold(&held.node, fault, HoldEnding::Discard).await;
+            self.end_hold(&held.node, OWN, HoldEnding::Discard).await;
         }
         let waited = Duration::from_nanos((self.log.now_ns() - held.since_ns).unsigned_abs());
         let units = self.units_of_others(&held);
@@ -236,7 +232,7 @@ impl Trial {
                     units == 0 && waited > 2 * self.lease + RETRY_MAX + self.log.work_interval();
                 if is_overdue && self.hold.schedule.pauses() && state.cut.is_none() {
                     let count = self
-                        .end_hold(&held.node, fault, HoldEnding::ResetOthers)
+                        .end_hold(&held.node, OWN, HoldEnding::ResetOthers)
                         .await;
                     state.cut = Some((Instant::now(), count));
                 }
@@ -268,8 +264,7 @@ impl Trial {
     async fn finish(&self, held: &Held, catcher: Option<JoinHandle<Option<Held>>>) {
         // The fault `message` ends its own hold.
         if self.hold.schedule != Schedule::LongJob {
-            self.end_hold(&held.node, self.fault, HoldEnding::Release)
-                .await;
+            self.end_hold(&held.node, OWN, HoldEnding::Release).await;
             sleep(REPORTED_WITHIN / 2).await;
         }
         catcher.inspect(JoinHandle::abort);
