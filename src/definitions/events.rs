@@ -1,5 +1,6 @@
 //! The ordinary failures of `nemeses/events.toml`, fitted to a cluster.
 
+mod aims;
 mod application;
 mod effects;
 mod services;
@@ -284,6 +285,24 @@ impl Event {
             event.select_aim(aim.clone());
         }
         event
+    }
+
+    /// Makes this aim the event's only one.
+    fn select_aim(&mut self, aim: Aim) {
+        self.hold = Some(Hold {
+            schedule: aim.schedule,
+            form: aim.write.form,
+        });
+        if aim.write.at_takeover {
+            // The first pause lasts only until the successor's write is held.
+            let name = "takeover".to_owned();
+            let mut second = self.faults[0].clone();
+            second.on =
+                Some(toml::Table::from_iter([("end".to_owned(), name.as_str().into())]).into());
+            self.faults[0].name = Some(name);
+            self.faults.push(second);
+        }
+        self.aims = vec![aim];
     }
 
     /// Makes each lost host a killed process, and returns whether the event had one.

@@ -82,6 +82,6 @@ while True:
         write = write or {"postgres": postgres, "mysql": mysql, "redis": on_redis, "etcd": etcd, "zookeeper": zookeeper}[sys.argv[1]]()
         if token := leases.eval(TAKE, 0, me):
             write(random.randrange(10**6), token)
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 - each driver has its own errors
         print(repr(error))
         write = None

@@ -6,8 +6,6 @@ use std::str::FromStr;
 use cluster::actions::step::Direction;
 use serde::{Deserialize, Serialize};
 
-use super::Event;
-
 /// The header parameter, and the system's, with the label of the effects that show an application's work.
 pub const WORK: &str = "work";
 /// The header parameter with the kinds of write that a run has shown.
@@ -57,7 +55,7 @@ impl Schedule {
     }
 
     /// Whether it could show anything with this write that no other schedule does.
-    fn suits(self, write: &WriteKind, shares_work: bool, can_see_loss: bool) -> bool {
+    pub(super) fn suits(self, write: &WriteKind, shares_work: bool, can_see_loss: bool) -> bool {
         let is_work = write.is_work && !write.at_takeover;
         match self {
             Schedule::Late => true,
@@ -105,35 +103,4 @@ impl FromStr for Hold {
 pub struct Aim {
     pub schedule: Schedule,
     pub write: WriteKind,
-}
-
-impl Event {
-    /// Aims the event at each of these writes, with each of its schedules that suits the write.
-    pub fn aim_at(&mut self, writes: &[WriteKind], shares_work: bool, can_see_loss: bool) {
-        for &schedule in &self.schedules {
-            let suited = writes
-                .iter()
-                .filter(|it| schedule.suits(it, shares_work, can_see_loss));
-            self.aims
-                .extend(suited.cloned().map(|write| Aim { schedule, write }));
-        }
-    }
-
-    /// Makes this aim the event's only one.
-    pub(super) fn select_aim(&mut self, aim: Aim) {
-        self.hold = Some(Hold {
-            schedule: aim.schedule,
-            form: aim.write.form,
-        });
-        if aim.write.at_takeover {
-            // The first pause lasts only until the successor's write is held.
-            let name = "takeover".to_owned();
-            let mut second = self.faults[0].clone();
-            second.on =
-                Some(toml::Table::from_iter([("end".to_owned(), name.as_str().into())]).into());
-            self.faults[0].name = Some(name);
-            self.faults.push(second);
-        }
-        self.aims = vec![aim];
-    }
 }

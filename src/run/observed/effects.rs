@@ -6,7 +6,9 @@
 //!                               \--trial-------> holds one write, until a successor has taken over
 //! ```
 
+mod commands;
 mod harm;
+mod held;
 mod ledger;
 mod load;
 mod operations;
@@ -18,9 +20,10 @@ mod trial;
 mod units;
 mod values;
 
+pub(super) use self::commands::{await_load, follow_load, run_check};
+pub(super) use self::held::TrialRecord;
 pub(super) use self::ledger::Ledger;
-pub(super) use self::load::{Load, await_load, follow_load, run_check};
+pub(super) use self::load::Load;
 pub(super) use self::operations::{Judgement, judge};
 pub(super) use self::reader::AccountReader;
 pub use self::trial::Trial;
-pub(super) use self::trial::TrialRecord;

@@ -26,6 +26,8 @@ use privacy::withheld::Withheld;
 const TAIL_NS: u64 = 5 * SECOND;
 /// After an outage of its store, an application may be waiting for a retransmission or a long backoff.
 const STORE_TAIL_NS: u64 = 20 * SECOND;
+/// The first run of an application watches its writes for this long, because only those that it sees twice are held.
+const LEARNING_NS: u64 = 8 * SECOND;
 const WORK_INTERVAL: &str = "work-interval";
 const SHARED_WORK: &str = "shared-work";
 /// Linux writes back what has been unsynced for this long.
@@ -193,7 +195,13 @@ impl Subject {
         if cell.is_observed() {
             // An application may notice only at its next renewal that it has lost its lease.
             let lease_ns = change.rhythm.lease_ms.unwrap_or(0) * params::MS;
-            let least_ns = if event.of_store { STORE_TAIL_NS } else { 0 };
+            let least_ns = if event.of_store {
+                STORE_TAIL_NS
+            } else if cell.system.reads_accounts() && change.rhythm.interval_ms.is_none() {
+                LEARNING_NS
+            } else {
+                0
+            };
             cell.schedule.tail_ns = Some(least_ns.max(lease_ns + 2 * SECOND));
         } else if cell.timing().ttl_ns.is_none() {
             // A lease needs the derived time limit, which leaves time for a handover after the faults.

@@ -16,7 +16,6 @@ mod tests;
 mod transcript;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddrV4;
 
 use serde_json::{Value, json};
 
@@ -24,7 +23,7 @@ use self::exchanges::{Exchanges, Identity};
 use self::flow::{Flow, Novelty};
 use self::refusals::Refusals;
 pub(super) use self::segment::VNET_HEAD_BYTES;
-use self::segment::{ACK, RST, SYN, Segment};
+use self::segment::{ACK, FlowKey, RST, SYN, Segment};
 use self::transcript::Transcript;
 use super::protocol::TapRequest;
 use crate::actions::file_trigger::{Hold, HoldEnd};
@@ -32,8 +31,6 @@ use crate::actions::step::{Direction, HoldEnding, Message, MessageFault, RELEASE
 use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 
-/// The addresses of the client and the server.
-type FlowKey = (SocketAddrV4, SocketAddrV4);
 /// A request's id and its result.
 pub(super) type Response = (u64, Result<Value, Refusal>);
 

@@ -13,9 +13,9 @@ use serde_json::{Map, Value, json};
 use systems::secrets::excerpt;
 
 use super::harm::Overwrites;
+use super::held::TrialRecord;
 use super::ledger::Effect;
 use super::profile::Profile;
-use super::trial::TrialRecord;
 use super::units::{self, Unit};
 use crate::definitions::events::WriteKind;
 use crate::definitions::suite::Cell;

@@ -123,26 +123,20 @@ impl<'a> Profile<'a> {
         best.map(|(label, _)| label)
     }
 
-    /// The effects of each form of request, and whether that is a COMMIT of its own.
-    fn by_form(&self) -> BTreeMap<(u32, bool), Vec<&'a Effect>> {
+    /// The effects of each form of request, whether that is their statement or their COMMIT.
+    fn by_form(&self) -> BTreeMap<u32, Vec<&'a Effect>> {
         let mut forms: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for &effect in &self.effects {
-            forms
-                .entry((effect.statement.form, false))
-                .or_default()
-                .push(effect);
-            if effect.commit != effect.statement {
-                forms
-                    .entry((effect.commit.form, true))
-                    .or_default()
-                    .push(effect);
+            for form in BTreeSet::from([effect.statement.form, effect.commit.form]) {
+                forms.entry(form).or_default().push(effect);
             }
         }
-        forms.retain(|&(form, _), _| form != 0);
+        forms.remove(&0);
         forms
     }
 
-    fn kind_of(&self, (form, is_commit): (u32, bool), effects: &[&'a Effect]) -> WriteKind {
+    fn kind_of(&self, form: u32, effects: &[&'a Effect]) -> WriteKind {
+        let is_commit = effects.iter().all(|effect| effect.statement.form != form);
         let mut labels = Vec::new();
         for label in effects.iter().map(|effect| effect.label()) {
             if !labels.contains(&label) && labels.len() < LABELS_MAX {
@@ -155,7 +149,7 @@ impl<'a> Profile<'a> {
         WriteKind {
             name: format!("{prefix}{}", labels.join(" and ")),
             form,
-            commits: is_commit || effects.iter().any(|it| it.commit == it.statement),
+            commits: effects.iter().any(|effect| effect.commit.form == form),
             is_work: 2 * request_times(&substantial).len() > request_times(effects).len(),
             at_takeover: false,
         }

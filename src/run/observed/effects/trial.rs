@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::ledger::Effect;
+use super::held::{Held, TrialRecord};
 use super::profile::Profile;
 use crate::definitions::events::{Hold, Schedule};
 use crate::definitions::suite::Cell;
@@ -34,36 +34,6 @@ const SUCCESSOR_UNITS: usize = 3;
 const REPORTED_WITHIN: Duration = Duration::from_millis(400);
 /// A standby asks for a lock that has become free within this time.
 const RETRY_MAX: Duration = Duration::from_secs(3);
-
-/// What a run remembers of its trial.
-#[derive(Clone)]
-pub(in crate::run::observed) struct TrialRecord {
-    /// [`HeldWrite::Accepted`] stands for any write that was tried, until the accounts tell more.
-    pub outcome: HeldWrite,
-    held: Option<Held>,
-    form: u32,
-}
-
-#[derive(Clone)]
-struct Held {
-    node: String,
-    port: u16,
-    since_ns: i64,
-}
-
-impl TrialRecord {
-    /// Whether the held request has made this effect.
-    pub(super) fn has_made(&self, effect: &Effect) -> bool {
-        self.held.as_ref().is_some_and(|held| {
-            let requests = [effect.statement, effect.commit].into_iter();
-            let mut own = requests.filter(|it| it.port == held.port && it.form == self.form);
-            let lag_ns = REPORTED_WITHIN.as_nanos() as i64 / 4;
-            effect.by == held.node
-                && own.any(|request| request.sent_ns <= held.since_ns)
-                && effect.made_ns > held.since_ns - lag_ns
-        })
-    }
-}
 
 pub struct Trial {
     log: ObservedLog,

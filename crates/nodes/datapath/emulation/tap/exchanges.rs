@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use super::FlowKey;
 use super::form::{digest, digest_of_words};
+use super::segment::FlowKey;
 use crate::actions::step::{Direction, Exchange, Message};
 
 /// A form is short, so that it does not let a reader of the results test a guessed word.

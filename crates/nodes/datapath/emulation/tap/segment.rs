@@ -12,6 +12,9 @@ pub(crate) const SYN: u8 = 0x02;
 pub(crate) const RST: u8 = 0x04;
 pub(crate) const ACK: u8 = 0x10;
 
+/// The addresses of a connection's client and server.
+pub(crate) type FlowKey = (SocketAddrV4, SocketAddrV4);
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub mac: [u8; 6],
