@@ -135,10 +135,11 @@ class Keyspace:
         elif event == "xadd":
             yield {"new": pairs(words[words.index("*") + 1 :] if "*" in words else words[1:])}
         elif event in REMOVALS:
+            rows = self.keys.get(key, {})
             for member in words:
-                self.keys.get(key, {}).pop(member, None)
-                self.keys.get(key, {}).get("", {}).pop(member, None)
-            yield {"old": {}}
+                rows.get("", {}).pop(member, None)
+            removed = [{"row": f"{key} {member}", "old": rows.pop(member)} for member in dict.fromkeys(words) if member and member in rows]
+            yield from removed or [{"old": {}}]
         elif event in ("del", "rename_from"):
             yield {"row": key, "expires": key in self.expiring, "old": self.forget(key) or {}}
         else:

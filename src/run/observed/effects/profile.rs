@@ -19,13 +19,25 @@ const LABELS_MAX: usize = 2;
 /// An object and one of its rows.
 pub(super) type RowId<'a> = (&'a str, &'a str);
 
+/// How often each replica has written a value, and whether that was ever a change.
+type Writers<'a> = BTreeMap<&'a str, (usize, bool)>;
+
+/// The changes of some columns by one form of request.
+#[derive(Default)]
+struct Step {
+    count: usize,
+    /// How often another request changed that row next, and the longest time until it did.
+    followed: usize,
+    longest_ns: i64,
+}
+
 pub(super) struct Profile<'a> {
     pub ledger: &'a Ledger,
     /// The effects that count: not those that the store has lost, or that the user calls harmless.
     pub effects: Vec<&'a Effect>,
     pub rows: BTreeMap<RowId<'a>, Vec<&'a Effect>>,
-    /// For each object, column and value: how often each replica has written it, and whether that was a change.
-    writers: BTreeMap<(&'a str, &'a str, &'a str), BTreeMap<&'a str, (usize, bool)>>,
+    /// Who has written each object, column and value.
+    writers: BTreeMap<(&'a str, &'a str, &'a str), Writers<'a>>,
     /// The objects from which the application removes items, such as a list of waiting jobs.
     pub queues: BTreeSet<&'a str>,
 }
@@ -193,24 +205,37 @@ impl<'a> Profile<'a> {
     /// Whether something that this replica began before `until_ns` still waits for another to take it over:
     /// a row that it changed last, in a way that another change usually follows, as with a claim or a lease.
     pub fn has_open_rows(&self, node: &str, until_ns: i64) -> bool {
-        // For each object and form: how many effects there were, and how many had a successor on their row.
-        let mut followed: BTreeMap<(&str, u32), (usize, usize)> = BTreeMap::new();
-        for (&(object, _), effects) in &self.rows {
+        let step_of = |effect: &'a Effect| {
+            (
+                &*effect.object,
+                effect.statement.form,
+                effect.changed_columns(),
+            )
+        };
+        let mut steps: BTreeMap<_, Step> = BTreeMap::new();
+        for effects in self.rows.values() {
             let earlier = &effects[..effects.partition_point(|it| it.made_ns <= until_ns)];
-            for (index, effect) in earlier.iter().enumerate() {
-                let counts = followed.entry((object, effect.statement.form)).or_default();
-                *counts = (
-                    counts.0 + 1,
-                    counts.1 + usize::from(index + 1 < earlier.len()),
-                );
+            // A script may change a row several times.
+            let requests = earlier.chunk_by(|one, next| one.commit == next.commit);
+            let last_effects = Vec::from_iter(requests.filter_map(|of_request| of_request.last()));
+            for (index, effect) in last_effects.iter().enumerate() {
+                let step = steps.entry(step_of(effect)).or_default();
+                step.count += 1;
+                if let Some(next) = last_effects.get(index + 1) {
+                    step.followed += 1;
+                    step.longest_ns = step.longest_ns.max(next.made_ns - effect.made_ns);
+                }
             }
         }
         self.rows.iter().any(|(&(object, _), effects)| {
             let last = effects[effects.len() - 1];
-            let usual = followed.get(&(object, last.statement.form));
+            let is_open = |step: &Step| {
+                2 * step.followed >= step.count
+                    && until_ns - last.made_ns < 3 * step.longest_ns + RHYTHM_NS
+            };
             last.by == node
                 && last.new.is_some()
-                && usual.is_some_and(|&(all, followed)| 2 * followed >= all)
+                && steps.get(&step_of(last)).is_some_and(is_open)
                 && !self.is_heartbeat(object)
         })
     }
