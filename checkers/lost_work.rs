@@ -11,7 +11,7 @@ use crate::{
 };
 use analysis::unknown::not_applicable;
 
-const KIND: ViolationKind = ViolationKind::new("never-done", "Lost work");
+const KIND: ViolationKind = ViolationKind::new("lost-work", "Lost work");
 
 pub(crate) static LOST_WORK: Property = Property {
     name: "lost-work",

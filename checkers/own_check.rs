@@ -11,7 +11,7 @@ use crate::{
 };
 use analysis::unknown::not_applicable;
 
-const KIND: ViolationKind = ViolationKind::new("check-failed", "The check failed");
+const KIND: ViolationKind = ViolationKind::new("the-check-failed", "The check failed");
 
 pub(crate) static OWN_CHECK: Property = Property {
     name: "own-check",
@@ -48,7 +48,7 @@ fn check(history: &History, _budget: &Budget) -> CheckResult {
         let mut story = Story::default();
         story.add(first.invoke, "the check fails".to_owned());
         story.add_faults(history, 0..first.invoke.index());
-        let summary = format!("{KIND} after the run");
+        let summary = format!("{KIND}: it found something after the run");
         CheckResult::invalid(story.violation(KIND, Subject::client(first.invoke), summary))
     } else if !open.is_empty() {
         CheckResult::unknown(Reason::Coverage(
