@@ -16,9 +16,11 @@ use systems::software::version_param;
 
 use super::adhoc::suite_for_cluster;
 use super::assess::input::names_system;
+use super::stack::Stack;
 use super::{CommandResult, usage_error};
 use crate::base::output;
 use crate::commands::cli::{Cli, RenderArgs, Scheduler};
+use crate::definitions::application::Program;
 use crate::runner::store::Record;
 use crate::strategies::kinds::KINDS;
 use crate::strategies::servers::record::ServerSweep;
@@ -194,7 +196,8 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
             .unwrap_or_default()
             .cloned(),
     );
-    let files = if command == "assess" && !names_system(&subjects) {
+    let stack = stack_of(args, &subjects)?;
+    let files = if command == "assess" && stack.is_none() && !names_system(&subjects) {
         let paths = Vec::from_iter(subjects.iter().map(PathBuf::from));
         Configuration::read(&paths).map_err(super::spec_error)?
     } else {
@@ -205,9 +208,26 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
     let mut software = Software::default();
     // Each value that may be private, and what the job has in its place.
     let mut stored = Vec::new();
-    if let Some(app) = args.try_get_one::<String>("app").ok().flatten() {
-        let encrypted = Arguments::in_dir(Path::new(".")).encrypt_command(app);
-        stored.push((app.clone(), encrypted.map_err(usage_error)?));
+    for option in ["app", "setup", "load", "check", "mock"] {
+        for value in args
+            .try_get_many::<String>(option)
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+        {
+            // The command of a mock follows its variable.
+            let start = if option == "mock" {
+                value.find('=').map_or(value.len(), |at| at + 1)
+            } else {
+                0
+            };
+            let (variable, command) = value.split_at(start);
+            let encrypted = Arguments::in_dir(Path::new(".")).encrypt_command(command);
+            stored.push((
+                value.clone(),
+                variable.to_owned() + &encrypted.map_err(usage_error)?,
+            ));
+        }
     }
     // Two clusters of one product have the same name.
     let cache_suffix = match &files {
@@ -217,13 +237,30 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         ),
         None => String::new(),
     };
-    let mut name = match files {
-        Some(files) => {
+    let mut name = match (files, stack) {
+        (_, Some(stack)) => {
+            let mut names = Vec::new();
+            for cluster in &stack.clusters {
+                let paths = Vec::from_iter(cluster.iter().map(PathBuf::from));
+                if let Some(files) = Configuration::read(&paths).map_err(super::spec_error)? {
+                    software.add_product(files.product(), files.version_of_copy(None).as_deref());
+                    names.push(files.product());
+                }
+            }
+            for store in &stack.stores {
+                software.add(&store.system, store.system.defaults(), store.name());
+                names.push(store.name());
+            }
+            let encrypted = encrypt_settings(&stack.stores[0].system, &params);
+            stored.extend(params.iter().cloned().zip(encrypted));
+            names.join("-")
+        }
+        (Some(files), None) => {
             let version = files.version_of_copy(server_version.map(String::as_str));
             software.add_product(files.product(), version.as_deref());
             files.product().to_owned()
         }
-        None => {
+        (None, None) => {
             let nodes = args.get_one("nodes").copied();
             let release = match server_version {
                 Some(version) => format!("{system}@{version}"),
@@ -262,6 +299,17 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         duration,
         software,
     })
+}
+
+/// The stores of an assessment's `--app`, unless its arguments name only one system or cluster.
+fn stack_of(args: &clap::ArgMatches, subjects: &[String]) -> Result<Option<Stack>, Exit> {
+    let text = |name| args.try_get_one::<String>(name).ok().flatten();
+    let Some(app) = text("app").filter(|_| !names_system(subjects)) else {
+        return Ok(None);
+    };
+    let mut program = Program::new(app, None, None).map_err(usage_error)?;
+    let stack = Stack::read(subjects, text("service").map(String::as_str), &mut program)?;
+    Ok((!stack.stores.is_empty()).then_some(stack))
 }
 
 /// Replaces a word of a command line that is a value, or `--option=VALUE`.

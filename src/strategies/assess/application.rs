@@ -130,9 +130,7 @@ impl Assessment {
 pub fn blind_spot(all: &Assessment) -> Option<Fact> {
     let mut notes = all.notes.iter();
     let has_condition = notes.any(|note| note.kind == NoteKind::Unmet(Condition::SharedWork));
-    // An account shows the stale writes of such copies too.
-    let has_account = all.work_label().is_some();
-    (all.hides_two_leaders() && !has_condition && !has_account).then(|| fact("shared work", SHARED_WORK))
+    (all.hides_two_leaders() && !has_condition).then(|| fact("shared work", SHARED_WORK))
 }
 
 /// The condition of copies that work side by side, unless a run would show the harm of that.

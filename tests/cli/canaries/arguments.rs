@@ -63,12 +63,15 @@ services:
 // These are lines of a shell.
 const PLAN: &str = "schism plan own/suite.toml --json --system-param token=canary-of-plan";
 const INSTALL: &str = "schism install ./own --system-param token=canary-of-install";
-const RENDER: [&str; 2] = [
+const RENDER: [&str; 3] = [
     "schism render github --shards 2 -- assess conclave --app='TOKEN=canary-of-job python3 service.py' --works worked",
+    "schism render github --shards 2 -- assess redis postgres --app 'python3 service.py' --setup 'echo canary-of-job-setup' \
+        --load 'echo canary-of-job-load' --check='echo canary-of-job-check' --mock MAIL --mock 'API=echo canary-of-job-mock'",
     "schism render slurm --shards 2 -- explore ./own --system-param token=canary-of-job --control=token=canary-of-control",
 ];
 const INIT: [&str; 3] = [
     "schism init ../out/service --from conclave --app 'TOKEN=canary-of-init python3 service.py' --works worked \
+        --load 'echo canary-of-saved-load' --check 'echo canary-of-saved-check' \
         --setup 'echo canary-of-saved-setup' --mock 'API=KEY=canary-of-saved-mock python3 -m http.server'",
     "schism init ../out/file --from compose.yml",
     "cat compose.yml | schism init ../out/pipe --from /dev/stdin",
@@ -87,6 +90,7 @@ const CLIENT_TEST: [&str; 2] = [
 const UP: &str = "schism up ./own --nodes 1 --system-param token=canary-of-up --dir ../out/up";
 const ASSESS: &str = r#"schism assess ./own --system-param token=canary-of-assess --event app-loss --results ../out/results \
     --app "TOKEN=\"canary-of-app it's {{x}}\" python3 service.py --pin 9081726302" \
+    --load 'echo canary-of-load >&2; sleep 9999' --check 'echo canary-of-own-check >&2' \
     --setup 'echo canary-of-setup' --mock 'API=echo canary-of-mock; exec python3 -m http.server' --works 'worked (\d+)'"#;
 const EXPLORE: &str = "schism explore ./own --system-param token=canary-of-search --control token=canary-of-control \
     --workload register --nodes 3 --within 30s --results ../out/results";

@@ -80,7 +80,7 @@ impl<'a> Profile<'a> {
         };
         writers.iter().all(|(&node, &(count, has_changed))| {
             if node == effect.by {
-                count >= SIGNATURE_COUNT_MIN || value.contains(node)
+                count >= SIGNATURE_COUNT_MIN || value == node
             } else {
                 !has_changed
             }
