@@ -25,7 +25,12 @@ const WITHOUT_DEFECT: &[(&str, &str)] = &[
     ("log-pattern", "the saboteur does not write to server logs"),
     ("command", "the saboteur changes only a client's replies"),
     ("coverage", "it is never violated, only undecided"),
+    ("effect-once", OF_ACCOUNTS),
+    ("late-overwrites", OF_ACCOUNTS),
+    ("lost-work", OF_ACCOUNTS),
+    ("own-check", OF_ACCOUNTS),
 ];
+const OF_ACCOUNTS: &str = "an observed application has no client to sabotage; tests/cli/assess_effects.rs has programs with such bugs";
 
 /// Built-in systems whose servers Debian does not package.
 const NOT_IN_DEBIAN: &[&str] = &[
