@@ -18,7 +18,7 @@ pub(crate) static EFFECT_ONCE: Property = Property {
     aliases: &[],
     promise: "No unit of an application's work has two effects in a store.",
     method: "\
-Each `change` lists the numbers of its [units](events.md#effects). Two changes that share one are a violation.
+Each `change` lists the numbers of its [units](../events.md#effects). Two changes that share one are a violation.
 
 ### Example
 

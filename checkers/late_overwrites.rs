@@ -18,7 +18,7 @@ pub(crate) static LATE_OVERWRITES: Property = Property {
     aliases: &[],
     promise: "A former holder does not replace its successor's value.",
     method: "\
-A `change` that [replaces a value](events.md#effects) begins when its sender last heard from any store.
+A `change` that [replaces a value](../events.md#effects) begins when its sender last heard from any store.
 It is a violation if another process changed the same row after that, and before the store accepted it. That
 holds even if a later write repairs the value.
 

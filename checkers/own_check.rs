@@ -18,7 +18,7 @@ pub(crate) static OWN_CHECK: Property = Property {
     aliases: &[],
     promise: "The team's own check of an application's stores finds nothing.",
     method: "\
-The history has a `check` operation for each run of that [command](../guides/applications.md#your-own-load-and-check).
+The history has a `check` operation for each run of that [command](../applications.md#your-own-load-and-check).
 If the command could not ask the stores, the verdict is `unknown`.
 
 ### Example
