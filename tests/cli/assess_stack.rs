@@ -108,8 +108,10 @@ fn a_store_is_empty_and_a_failed_setup_shows_its_output() {
     let dir = tempfile::tempdir().unwrap();
     let tables = "psql -Atc \"select count(*) || ' tables, timeout ' || current_setting('idle_in_transaction_session_timeout') from pg_stat_user_tables\"";
     let setup = format!("{tables}; redis-cli -u $REDIS_URL config get appendonly | xargs; exit 7");
+    // The words of the command itself are private, and would be hidden in its output.
+    write(dir.path(), "setup.sh", setup);
     let command = split_args("assess redis postgres-lease --app true --works done --setup");
-    let out = assert_exits(3, dir.path(), &[&command[..], &[&setup]].concat());
+    let out = assert_exits(3, dir.path(), &[&command[..], &["sh setup.sh"]].concat());
     let expected = ["the setup command", "0 tables, timeout 0", "appendonly no"];
     assert_contains(&out.stdout, &expected);
 }
