@@ -301,9 +301,9 @@ while True:
         pass
 "#;
     write(dir.path(), "worker.py", worker);
-    let options = format!("{DURABLE} --event demotion,app-reset");
+    let options = format!("{DURABLE} --event demotion");
     let out = assess(dir.path(), &options, "/usr/bin/python3 worker.py", 1);
-    assert_contains(&out, &["✗ redis refuses writes", "1 risk in 3 events"]);
+    assert_contains(&out, &["✗ redis refuses writes", "1 risk in 2 events"]);
 }
 
 #[test]

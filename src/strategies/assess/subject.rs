@@ -214,8 +214,7 @@ impl Subject {
 
     /// Whether the system takes what one run has learned about its application's rhythm.
     pub fn can_learn_rhythm(&self) -> bool {
-        let (only_declared, _) = self.base.system.declared_and_unused_parameters(false);
-        only_declared.contains(&WORK_INTERVAL)
+        self.base.system.learns_work_interval()
     }
 
     pub fn modified_layout(&self, change: &Modification) -> Layout {

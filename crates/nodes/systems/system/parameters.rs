@@ -161,6 +161,13 @@ impl System {
         declared.filter(|&ns| ns > 0 && self.matched_log().is_some())
     }
 
+    /// Whether the definition leaves `work-interval` to be learned. Its value decides that, and not the templates,
+    /// because a store's template that loops over `params` reads every parameter.
+    pub fn learns_work_interval(&self) -> bool {
+        let default_ns = find_param(&self.defaults, WORK_INTERVAL).and_then(duration_ns);
+        default_ns == Some(0) && self.matched_log().is_some()
+    }
+
     /// Whether the parameter `shared-work` says that the replicas of an application take turns.
     pub fn shares_work(&self, params: &Params) -> bool {
         find_param(params, SHARED_WORK) == Some(&Value::Bool(true))
