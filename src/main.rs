@@ -123,6 +123,11 @@ fn main() -> ExitCode {
             output::error(base::error::error_text(error));
             return base::error::FAILED.into();
         }
+        Command::FileAccount { address, appends } => {
+            let Err(error) = run::file_account::serve(address, appends);
+            output::error(base::error::error_text(error));
+            Exit::Harness
+        }
         Command::Mock { port, forward } => serve_on_node(run::mock::serve(port, forward)),
         Command::Proxy { port, command } => serve_on_node(run::proxy::serve(port, command)),
         Command::ClientTest(args) => {

@@ -51,6 +51,8 @@ pub enum HeldWrite {
     Accepted,
     /// It added an item that has no name, so nothing tells whether that was a repeat.
     Unnamed,
+    /// The application changes nothing but its lease, so no account shows what that protects.
+    OnlyLease,
     /// Other replicas worked, but none took over the sender's job.
     NoTakeover,
     /// The request did not come.
@@ -73,6 +75,9 @@ impl HeldWrite {
         match self {
             HeldWrite::Unnamed => Some(
                 "the write adds items that have no id, so a repeat would not show: add one, or else name the list, table or route with --harmless",
+            ),
+            HeldWrite::OnlyLease => Some(
+                "the stores see nothing but the lease: give --works a pattern for the line that the program prints after each unit of work",
             ),
             HeldWrite::NoTakeover => Some(
                 "no other copy took over the job in hand within two minutes: shorten the framework's timeout for this test",

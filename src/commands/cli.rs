@@ -184,6 +184,15 @@ pub enum Command {
         #[arg(long)]
         forward: bool,
     },
+    /// Print what a replica changes in its directory; a run of `--app` uses it.
+    #[command(hide = true)]
+    FileAccount {
+        /// The address of this node.
+        address: std::net::IpAddr,
+        /// Also print the lines that it appends.
+        #[arg(long)]
+        appends: bool,
+    },
     /// Pass connections to the primary of a cluster; the system of `--app` uses it.
     #[command(hide = true)]
     Proxy {
@@ -218,6 +227,7 @@ impl Command {
                 | Command::EnvFile { .. }
                 | Command::Withheld(_)
                 | Command::Isolate { .. }
+                | Command::FileAccount { .. }
                 | Command::Mock { .. }
                 | Command::Proxy { .. }
                 | Command::Holder(_)

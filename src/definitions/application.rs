@@ -167,6 +167,10 @@ impl Program {
         Ok(())
     }
 
+    pub fn has_mocks(&self) -> bool {
+        !self.mocks.is_empty()
+    }
+
     /// Whether it has `works`, but no group in that which names the unit of work.
     pub fn has_unnamed_units(&self) -> bool {
         let regex = self

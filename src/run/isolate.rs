@@ -21,7 +21,9 @@ use anyhow::{Context, Result, anyhow, ensure};
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, unshare};
 
+use super::file_account::Connection;
 use crate::base::error::error_text;
+use crate::base::output;
 use visible::Visible;
 use workspace::Workspace;
 
@@ -71,8 +73,11 @@ fn isolate(
     let dir = std::env::current_dir().context("cannot read the working directory")?;
     node::require(&dir)?;
     let mut visible = Visible::find(command, read)?;
+    let mut account = None;
     if let [original, scratch] = shared {
-        visible.add_for_program(command, Workspace::open(original, scratch)?);
+        let workspace = Workspace::open(original, scratch)?;
+        account = Connection::open(&workspace.original, &workspace.scratch);
+        visible.add_for_program(command, workspace);
     }
     visible.add_hosts(hosts);
     enter(user, &visible, &dir).map_err(|error| {
@@ -81,6 +86,12 @@ fn isolate(
             error_text(error)
         )
     })?;
+    // Some hosts, such as WSL, have already taken the one listener that a process can have.
+    if let Some(Err(error)) = account.map(Connection::submit) {
+        output::warning(format_args!(
+            "no account shows this program's files: {error}"
+        ));
+    }
     Ok(visible.home.unwrap_or_else(|| HOME.into()))
 }
 

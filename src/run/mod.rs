@@ -29,6 +29,7 @@ pub mod exits;
 mod experiment;
 mod fail_fast;
 mod fault_events;
+pub mod file_account;
 pub mod generator_program;
 mod generators;
 pub mod guest;

@@ -39,7 +39,7 @@ use super::exits::Exits;
 use crate::attached::kubernetes::LivePods;
 use crate::definitions::suite::Cell;
 use effects::AccountReader;
-pub use effects::Trial;
+pub use effects::{Trial, shape_of};
 use followed::FollowedFile;
 pub use log::ObservedLog;
 use log::POLL;

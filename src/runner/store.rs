@@ -34,7 +34,16 @@ pub struct Head {
 
 /// The options of a record as readers see them.
 pub fn shown_options(options: &[String]) -> String {
-    params::encrypted::masked(&options.join(" ")).into_owned()
+    let shown = options.iter().map(|option| {
+        let option = params::encrypted::masked(option);
+        match option.split_once('=') {
+            Some((name, value)) if value.contains(' ') && !name.contains(' ') => {
+                format!("{name}={}", params::shell::quote(value))
+            }
+            _ => option.into_owned(),
+        }
+    });
+    Vec::from_iter(shown).join(" ")
 }
 
 /// The state of a strategy, stored as JSON with a field `schema`.

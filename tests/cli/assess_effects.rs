@@ -133,6 +133,43 @@ fn a_stale_write_to_zookeeper() {
 
 #[test]
 #[ignore = "needs Redis"]
+fn a_stale_write_to_a_shared_file() {
+    let program = "/usr/bin/python3 prices.py files";
+    assert_only_unfenced_is_accused("redis", program, "true", "WRITE price");
+}
+
+#[test]
+#[ignore = "needs micromamba and Redis"]
+fn a_stale_write_to_kubernetes() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_exit_and_output(dir.path(), "install kubernetes-lease@1.34.3", 0, "");
+    let program = "/usr/bin/python3 prices.py kubernetes";
+    assert_only_unfenced_is_accused(
+        "kubernetes-lease@1.34.3 redis",
+        program,
+        "true",
+        "update configmaps",
+    );
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_program_that_changes_only_its_lease_gets_no_tick_for_a_late_write() {
+    let dir = tempfile::tempdir().unwrap();
+    write(
+        dir.path(),
+        "ids.py",
+        include_str!("../programs/id_generator.py"),
+    );
+    let setup = "psql -c 'create table leases (name text primary key, owner text, token bigint, expires timestamptz)'";
+    let more = ["--setup", setup, "--app", "/usr/bin/python3 ids.py"];
+    let out = assess(dir.path(), "postgres --event app-late-write", &more, 3);
+    let expected = ["✓ a working copy's host is lost", "nothing but the lease"];
+    assert_contains(&out, &expected);
+}
+
+#[test]
+#[ignore = "needs Redis"]
 fn a_crash_after_a_call_repeats_it_and_its_values_are_not_published() {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path(), "biller.py", BILLER);
@@ -220,13 +257,7 @@ fn a_job_that_leaves_its_queue_before_it_is_done_is_lost_and_the_check_finds_it(
 }
 
 #[test]
-fn a_store_without_an_account_needs_a_pattern() {
+fn a_load_needs_a_program() {
     let dir = tempfile::tempdir().unwrap();
-    assert_exit_and_output(
-        dir.path(),
-        "assess conclave --app true",
-        2,
-        "keeps no account",
-    );
     assert_exit_and_output(dir.path(), "assess redis --load true", 2, "--app");
 }

@@ -4,13 +4,17 @@ The bug: a write that arrives late replaces the price of the next leader. With -
 """
 
 import base64
+import contextlib
 import json
 import os
 import random
+import re
+import ssl
 import sys
 import time
 import urllib.request
 import uuid
+from pathlib import Path
 
 import redis
 
@@ -75,11 +79,42 @@ def zookeeper():
     return write
 
 
+def files():
+    def write(price, token):
+        # A reader takes the file with the highest token.
+        draft = Path(f"draft-{me}")
+        draft.write_text(str(price))
+        draft.rename(f"price.{token}" if IS_FENCED else "price")
+
+    return write
+
+
+def kubernetes():
+    server = re.search(r"https://[\d.:]+", Path(os.environ["KUBECONFIG"]).read_text())[0]
+    secret = Path(os.environ["KUBECONFIG"]).with_name("token").read_text()
+
+    def ask(method, path, data=None, version=None):
+        body = {"metadata": {"name": "price", "resourceVersion": version}, "data": data}
+        headers = {"Authorization": f"Bearer {secret}", "Content-Type": "application/json"}
+        request = urllib.request.Request(f"{server}/api/v1/namespaces/default/configmaps{path}", data and json.dumps(body).encode(), headers, method=method)
+        return json.load(urllib.request.urlopen(request, context=ssl._create_unverified_context()))
+
+    def write(price, token):
+        current = ask("GET", "/price")
+        if not IS_FENCED or int(current["data"]["token"]) <= token:
+            ask("PUT", "/price", {"amount": f"{price:06}", "token": str(token)}, current["metadata"]["resourceVersion"] if IS_FENCED else None)
+
+    with contextlib.suppress(urllib.error.HTTPError):
+        ask("POST", "", {"token": "0"})
+    return write
+
+
+STORES = {"postgres": postgres, "mysql": mysql, "redis": on_redis, "etcd": etcd, "zookeeper": zookeeper, "files": files, "kubernetes": kubernetes}
 me, write = uuid.uuid4().hex, None
 while True:
     time.sleep(0.3)
     try:
-        write = write or {"postgres": postgres, "mysql": mysql, "redis": on_redis, "etcd": etcd, "zookeeper": zookeeper}[sys.argv[1]]()
+        write = write or STORES[sys.argv[1]]()
         if token := leases.eval(TAKE, 0, me):
             write(random.randrange(10**6), token)
     except Exception as error:  # noqa: BLE001 - each driver has its own errors

@@ -39,7 +39,7 @@ mod vitals;
 
 use std::process::ExitCode;
 
-pub use datapath::{actions, journal};
+pub use datapath::{actions, journal, seccomp};
 use datapath::{channel, emulation, error, links, lock, ports, traffic};
 
 pub use agent::rotated_from;

@@ -19,5 +19,6 @@ pub mod journal;
 pub mod links;
 pub mod lock;
 pub mod ports;
+pub mod seccomp;
 pub mod traffic;
 pub mod tree;

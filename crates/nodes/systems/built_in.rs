@@ -33,7 +33,7 @@ const DEFINITIONS: &[BuiltIn] = &[
     definition!("postgres": "system.toml", "account.py", "client.py"),
     definition!("postgres-lease": "system.toml", "claims.toml", "client.py"),
     definition!("mysql": "system.toml", "account.py", "client.py"),
-    definition!("kubernetes-lease": "system.toml", "claims.toml", "api.py", "events.py"),
+    definition!("kubernetes-lease": "system.toml", "claims.toml", "account.py", "api.py", "events.py"),
     definition!("locked-job": "system.toml", "job.sh", "report.sh"),
     definition!("patroni": "system.toml", "claims.toml", "account.py", "client.py"),
     definition!("keepalived": "system.toml", "client.py", "server.py"),

@@ -137,7 +137,8 @@ pub async fn read(
             input.notes.extend(differences(described, &version));
         }
     }
-    let has_accounts = load_system(&dir.display().to_string())?.reads_accounts();
+    let has_accounts =
+        program.has_mocks() || (stores.iter()).any(|store| store.system.account_hook().is_some());
     if program.has_unnamed_units() && !has_accounts {
         input.notes.push(Note::new(NoteKind::Limit, UNNAMED_UNITS));
     }

@@ -57,8 +57,7 @@ struct Writer<'a> {
     exports: String,
     hosts: String,
     variables: Vec<String>,
-    /// Whether a store or a mock keeps an account, and the role of the load.
-    has_accounts: bool,
+    /// The role of the load.
     load: Option<String>,
 }
 
@@ -136,11 +135,6 @@ pub fn write(program: &Program, stores: &[Store], root: &Path) -> anyhow::Result
     writer.add_own_variables()?;
     writer.add_mocks()?;
     writer.add_load()?;
-    ensure!(
-        writer.has_accounts || program.works.is_some(),
-        "{} keeps no account of what it accepts: give --works a pattern for the line that your program prints after each unit of work",
-        first.name()
-    );
     if let Some(command) = &program.setup {
         setup += &writer.script(command)?;
     }
@@ -174,7 +168,6 @@ impl<'a> Writer<'a> {
             exports: "export SCHISM_COPY={{name}}\n".to_owned(),
             hosts: String::new(),
             variables: vec!["SCHISM_COPY".to_owned()],
-            has_accounts: !program.mocks.is_empty(),
             load: None,
         })
     }
@@ -233,7 +226,6 @@ impl<'a> Writer<'a> {
         nodes: &str,
     ) -> anyhow::Result<()> {
         let table = table_of(system)?;
-        self.has_accounts |= system.account_hook().is_some();
         if let command @ [_, ..] = text_of(&table, "primary").trim().as_bytes() {
             let command = literal_template(&shell::quote(str::from_utf8(command)?));
             let port = system.port();
@@ -332,14 +324,12 @@ impl<'a> Writer<'a> {
             text += "logs = []    # the program's own files are not searched for logs\n";
         }
         text += PARAMS;
-        if self.has_accounts {
-            text += PARAMS_OF_ACCOUNTS;
-            let names = Value::from(program.harmless.join(","));
-            writeln!(
-                text,
-                "harmless = {names}    # the tables, keys and routes whose effects are not judged, with commas"
-            )?;
-        }
+        text += PARAMS_OF_ACCOUNTS;
+        let names = Value::from(program.harmless.join(","));
+        writeln!(
+            text,
+            "harmless = {names}    # the tables, keys, routes and files whose effects are not judged, with commas"
+        )?;
         text += "\n[roles]\n";
         for implied in base.roles().iter().filter(|_| !table.contains_key("roles")) {
             writeln!(text, "{} = 1", implied.name)?;
@@ -367,9 +357,7 @@ impl<'a> Writer<'a> {
         writeln!(text, "start = {}", Value::from(start))?;
         text += &self.services;
         writeln!(text, "\n[events]\non = \"{role}\"\nfollow = \"{NAME}.log\"")?;
-        if self.has_accounts {
-            text += "accounts = true\n";
-        }
+        text += "accounts = true\n";
         let check = program
             .check
             .as_ref()

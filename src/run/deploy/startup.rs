@@ -131,8 +131,9 @@ impl Startup<'_> {
     /// An application beside the servers starts when they are ready, so that its log begins without their errors.
     fn awaits_servers(&self, node: &str, service: &str) -> bool {
         let system = &self.cell.system;
-        let has_setup = system.events().is_some_and(|source| source.setup.is_some());
-        system.is_output_matched(node, service) && (system.role_of(node).is_some() || has_setup)
+        let is_prepared =
+            (system.events()).is_some_and(|source| source.setup.is_some() || source.accounts);
+        system.is_output_matched(node, service) && (system.role_of(node).is_some() || is_prepared)
     }
 
     /// Starts all services, and runs the `setup` and `after-start` hooks.

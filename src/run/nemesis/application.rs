@@ -96,7 +96,7 @@ impl ApplicationTargets {
             .iter()
             .filter(|fault| fault.effect() == Effect::Frozen);
         ApplicationTargets {
-            trial: Trial::of(cell, &log, &taps),
+            trial: Trial::of(cell, &log, cluster, &taps),
             has_pattern: (cell.system.events()).is_some_and(|source| source.works.is_some()),
             log,
             is_matched: cell.system.matched_log().is_some(),

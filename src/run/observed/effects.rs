@@ -9,6 +9,7 @@
 mod commands;
 mod harm;
 mod held;
+mod holder;
 mod ledger;
 mod load;
 mod operations;
@@ -27,3 +28,4 @@ pub(super) use self::load::Load;
 pub(super) use self::operations::{Judgement, judge};
 pub(super) use self::reader::AccountReader;
 pub use self::trial::Trial;
+pub use self::values::shape_of;

@@ -431,7 +431,9 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
         facts.push(fact("your files", note.text.trim_end_matches('.')));
     }
     let counts = BTreeSet::from_iter(risks.iter().map(|&risk| all.count_hits(result, risk)));
-    for &hits in counts.iter().rev().filter(|&&hits| hits > 0) {
+    // Runs that held different writes are no repetitions, and their row names the harmful ones.
+    let are_alike = result.event.aims.len() <= 1;
+    for &hits in counts.iter().rev().filter(|&&hits| hits > 0 && are_alike) {
         let mut alike = risks.clone();
         alike.retain(|&risk| all.count_hits(result, risk) == hits);
         let mut text = format!("in {hits} of {runs}");

@@ -106,7 +106,10 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
             HeldWrite::Blocked => "no other copy took over within two minutes",
             HeldWrite::WithoutEffect if schedule.pauses() => "refused, or changed nothing",
             HeldWrite::WithoutEffect | HeldWrite::Accepted => "harmless",
-            HeldWrite::Unnamed | HeldWrite::NoTakeover | HeldWrite::Missed => "undecided",
+            HeldWrite::Unnamed
+            | HeldWrite::OnlyLease
+            | HeldWrite::NoTakeover
+            | HeldWrite::Missed => "undecided",
         };
         by_text.entry(text).or_default().push(name);
     }

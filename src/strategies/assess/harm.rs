@@ -60,6 +60,13 @@ impl Harm {
                 "Make {} conditional on the state that the job has read",
                 self.write
             ),
+            (Risk::DoneTwice, "WRITE" | "APPEND") => format!(
+                "Create a file that is named after the unit, with O_EXCL, in place of {}",
+                self.write
+            ),
+            (Risk::DoneTwice, "create") => format!(
+                "Name each of the {object} after its unit, so that the store refuses a second one"
+            ),
             (Risk::DoneTwice, _) => format!(
                 "Record the unit in the same script or transaction as {}, and skip one that is recorded",
                 self.write
@@ -68,7 +75,10 @@ impl Harm {
                 "Add a fencing token to {}, as in `... AND token <= $1`: schism docs fencing",
                 self.write
             ),
-            (_, "setData" | "delete") => format!(
+            (_, "WRITE" | "REMOVE") => format!(
+                "A file cannot check a token, so put that into the name of {object}, and let readers take the highest: schism docs fencing"
+            ),
+            (_, "setData" | "update" | "patch" | "delete") => format!(
                 "Pass the version that was read to {}: schism docs fencing",
                 self.write
             ),

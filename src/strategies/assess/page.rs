@@ -341,6 +341,7 @@ fn document(all: &Assessment) -> Document {
     let has_only_warnings = all.exit() == Exit::Passed && wording::count_warnings(all) > 0;
     let has_known_risks = at_risk(all).next().is_some();
     let mut sentence = wording::totals(all) + ".";
+    sentence.extend(all.describe_work().map(|work| format!(" {work}.")));
     if let [set] = &all.change_sets[..] {
         sentence += &format!(" {}", set.headline(all));
     }

@@ -327,11 +327,13 @@ pub fn evidence<'a>(all: &'a Assessment, result: &'a EventResult) -> Option<&'a 
         return Some(run);
     }
     let risks = all.risks(result);
+    // The first risk is the one that the sentence above the evidence names.
     let shown = |run: &&Sample| {
-        risks
-            .iter()
-            .filter(|&&it| all.targets.shows(&result.event, run, it))
-            .count()
+        let shows = |risk: &&Risk| all.targets.shows(&result.event, run, **risk);
+        (
+            risks.first().iter().any(shows),
+            risks.iter().filter(shows).count(),
+        )
     };
     result.runs.iter().max_by_key(shown)
 }

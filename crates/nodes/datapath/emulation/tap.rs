@@ -229,15 +229,14 @@ impl Tap {
         let waiting = self.exchanges.get_or_insert_default().cancel(fault);
         let missed = Refusal::not_verified("the request did not come");
         self.responses.extend(waiting.map(|id| (id, Err(missed))));
-        let Some(held) = self.blocks.get(&fault).map(|block| block.flow) else {
-            return 0;
-        };
+        // There is none if the write that is held goes to a file.
+        let held = self.blocks.get(&fault).map(|block| block.flow);
         let open = self.flows.iter().filter(|(_, flow)| flow.is_open());
         let mut doomed = Vec::from_iter(open.map(|(key, _)| *key));
         match ending {
             HoldEnding::Release => doomed.clear(),
-            HoldEnding::Discard => doomed = vec![held],
-            HoldEnding::ResetOthers => doomed.retain(|key| *key != held),
+            HoldEnding::Discard => doomed = Vec::from_iter(held),
+            HoldEnding::ResetOthers => doomed.retain(|key| Some(*key) != held),
         }
         if ending != HoldEnding::ResetOthers {
             self.blocks.remove(&fault);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use futures_util::future::try_join_all;
+use futures_util::future::{select_all, try_join_all};
 use systems::protocol::{Hello, NodeAddr};
 use systems::roles::Role;
 
@@ -58,13 +58,16 @@ impl Startup<'_> {
         let application = cell.system.application_role();
         let roles = cell.system.roles().iter();
         for role in roles.filter(|role| Some(&*role.name) != application) {
-            for (name, &port) in role
-                .nodes
-                .iter()
-                .zip(role.ports.first().into_iter().cycle())
-            {
-                self.set_wait_reason(format!("{name} accepts no connections on port {port}"));
-                self.wait_for_port(find_node(cluster, name)?, port).await?;
+            for name in role.nodes.iter().filter(|_| !role.ports.is_empty()) {
+                let node = find_node(cluster, name)?;
+                let ports = Vec::from_iter(role.ports.iter().map(u16::to_string)).join(" or ");
+                self.set_wait_reason(format!("{name} accepts no connections on port {ports}"));
+                // Some of them may listen only on the loopback device.
+                let waits = role
+                    .ports
+                    .iter()
+                    .map(|&port| self.wait_for_port(node, port));
+                select_all(waits.map(Box::pin)).await.0?;
             }
         }
         let source = cell.system.events();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::ledger::Effect;
+use super::ledger::{Effect, FILE_PORT};
 use super::profile::Profile;
 use super::values::Fields;
 
@@ -58,6 +58,12 @@ impl<'a, 'p> Overwrites<'a, 'p> {
             return BTreeSet::new();
         };
         let of_row = &self.profile.rows[&(&*effect.object, &**row)];
+        // Replicas that write a file side by side may read it first, which no account shows.
+        let known_ns = if effect.statement.port == FILE_PORT && self.is_shared(of_row) {
+            effect.statement.sent_ns
+        } else {
+            known_ns
+        };
         let unseen = &of_row[of_row.partition_point(|it| it.made_ns <= known_ns + CONCURRENT_NS)..];
         let unseen = unseen.iter().take_while(|it| it.made_ns < effect.made_ns);
         let unseen = Vec::from_iter(unseen.filter(|other| other.by != effect.by));
@@ -118,13 +124,17 @@ impl<'a, 'p> Overwrites<'a, 'p> {
             let number = |value: Option<&str>| value?.parse::<f64>().ok();
             Some(number(effect.new_value(column))? - number(effect.old_value(column))?)
         };
-        let calm_until_ns = self.faults.iter().map(|fault| fault.start).min();
-        let calm = of_row.iter().filter(|it| Some(it.made_ns) < calm_until_ns);
-        let is_shared = self.shares_work || BTreeSet::from_iter(calm.map(|it| &it.by)).len() > 1;
         let alike = of_row
             .iter()
             .filter(|other| step_of(other) == step_of(effect));
-        is_shared && step_of(effect).is_some() && alike.count() > 1
+        self.is_shared(of_row) && step_of(effect).is_some() && alike.count() > 1
+    }
+
+    /// Whether several replicas write this row without any fault.
+    fn is_shared(&self, of_row: &[&Effect]) -> bool {
+        let calm_until_ns = self.faults.iter().map(|fault| fault.start).min();
+        let calm = of_row.iter().filter(|it| Some(it.made_ns) < calm_until_ns);
+        self.shares_work || BTreeSet::from_iter(calm.map(|it| &it.by)).len() > 1
     }
 }
 

@@ -11,6 +11,10 @@ use super::values::{Fields, as_time_s, fields_of, shape_of};
 
 /// How long a change waits for the reply or the alias that names its writer.
 const WRITER_WITHIN_NS: i64 = 1_000_000_000;
+/// How many effects are searched for the previous change of a row while a run goes on.
+const RECENT_EFFECTS: usize = 200;
+/// The port of a request that is a system call on a file.
+pub(super) const FILE_PORT: u16 = 0;
 
 /// One line of an account. `docs/reference/events.md` specifies it.
 #[derive(Debug, Default, Deserialize)]
@@ -32,12 +36,24 @@ pub(super) struct AccountLine {
     expires: bool,
     alias: Option<SocketAddr>,
     kept: Option<BTreeSet<String>>,
+    call: Option<Call>,
+    held: Option<String>,
     pub schema: bool,
+}
+
+/// The system call behind the change of a file, with its times in seconds since 1970.
+#[derive(Debug, Deserialize)]
+struct Call {
+    form: u32,
+    sent: f64,
+    /// When its replica had last started, or changed a file.
+    known: f64,
 }
 
 /// A request of a replica. Its times are those of the log's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Request {
+    /// That of its connection, or [`FILE_PORT`].
     pub port: u16,
     pub form: u32,
     pub sent_ns: i64,
@@ -108,6 +124,8 @@ pub(in crate::run::observed) struct Ledger {
     /// The wall-clock time at which the log's clock read zero.
     pub(super) epoch_s: f64,
     pub(super) replicas: BTreeMap<IpAddr, String>,
+    /// The orders for which the account of a replica's files has held a call.
+    pub(super) held_calls: BTreeSet<String>,
     /// The requests of each replica and port, with their commands.
     requests: BTreeMap<(String, u16), Vec<(Request, String)>>,
     /// The replica, the request and the time of the reply that created each position of a store.
@@ -157,6 +175,8 @@ impl Ledger {
     pub(super) fn add_line(&mut self, store: &str, line: AccountLine, read_ns: i64) {
         if let Some((alias, client)) = line.alias.zip(line.client) {
             self.aliases.insert(alias, client);
+        } else if let Some(order) = line.held {
+            self.held_calls.insert(order);
         } else if let Some(kept) = &line.kept {
             for effect in self.effects.iter_mut().filter(|it| it.id.0 == store) {
                 effect.is_lost |= effect.id.1.as_ref().is_some_and(|id| !kept.contains(id));
@@ -198,6 +218,22 @@ impl Ledger {
         found
     }
 
+    /// Whether an update may only take or renew a lease. A [`Profile`](super::profile::Profile) can tell, but not
+    /// before the successor has written several times.
+    pub(super) fn may_be_of_lease(&self, effect: &Effect) -> bool {
+        if effect.old.is_none() || effect.new.is_none() {
+            return false;
+        }
+        let time_in = |column: &str| self.time_of(effect.new_value(column)?);
+        let times = Vec::from_iter(effect.changed_columns().into_iter().map(time_in));
+        let recent = self.effects.iter().rev().take(RECENT_EFFECTS);
+        let mut of_row = recent.filter(|it| it.object == effect.object && it.row == effect.row);
+        let previous = of_row.find(|it| it.made_ns < effect.made_ns);
+        let is_takeover = previous.is_some_and(|it| it.by != effect.by && it.old.is_some())
+            && times.iter().any(|&ns| ns > Some(effect.made_ns));
+        is_takeover || times.iter().all(Option::is_some)
+    }
+
     /// The writer, the statement, the commit, and the time at which the change was made.
     fn origin_of(&self, pending: &Pending) -> Option<(String, Request, Request, i64)> {
         let line = &pending.line;
@@ -222,6 +258,18 @@ impl Ledger {
         };
         let connections =
             (self.requests).range((node.clone(), client.port())..=(node.clone(), last_port));
+        if let Some(call) = &line.call {
+            let sent_ns = self.on_log_clock(call.sent);
+            let asked = connections.filter_map(|(_, requests)| latest(requests, sent_ns));
+            let asked_ns = asked.map(|request| request.sent_ns).max().unwrap_or(0);
+            let request = Request {
+                port: FILE_PORT,
+                form: call.form,
+                sent_ns,
+                known_ns: asked_ns.max(self.on_log_clock(call.known)),
+            };
+            return Some((node.clone(), request, request, time_ns));
+        }
         let (statement, requests) = connections
             .filter_map(|(_, requests)| Some((latest(requests, time_ns)?, requests)))
             .max_by_key(|(request, _)| request.sent_ns)?;

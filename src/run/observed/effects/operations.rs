@@ -103,9 +103,11 @@ pub(in crate::run::observed) fn judge(
         judgement.shows_harm |=
             !units.is_empty() || effect.row.is_some() && profile.is_substantial(effect);
     }
+    let mut sees_only_lease = false;
     if system.events().is_some_and(|source| source.works.is_none()) {
         state.lines.retain(|line| !line.is_work());
         let work = work_in(&profile, judgement.work.as_deref().unwrap_or_default());
+        sees_only_lease = profile.is_one_lease(&work);
         state.lines.extend(work.into_iter().map(line_of));
         judgement.replaces_log = true;
     } else if sees_logged_units(&profile, &state.lines) {
@@ -121,10 +123,16 @@ pub(in crate::run::observed) fn judge(
     judgement
         .operations
         .extend(state.load.operations(&ledger, work, &state.lines));
-    judgement.held_write = state
-        .trial
-        .as_ref()
-        .map(|trial| outcome_of(trial, &profile, &units));
+    judgement.held_write =
+        state
+            .trial
+            .as_ref()
+            .map(|trial| match outcome_of(trial, &profile, &units) {
+                HeldWrite::WithoutEffect | HeldWrite::Accepted if sees_only_lease => {
+                    HeldWrite::OnlyLease
+                }
+                outcome => outcome,
+            });
     judgement
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ledger::{Effect, Ledger};
+use super::ledger::{Effect, FILE_PORT, Ledger};
 use crate::definitions::events::WriteKind;
 use crate::run::observed::matched::SLOW_INTERVAL_NS;
 
@@ -13,6 +13,8 @@ const SIGNATURE_COUNT_MIN: usize = 3;
 /// Work has a rhythm after this many requests over this time. A shorter burst may only fill a new store.
 const RHYTHM_REQUESTS: usize = 3;
 const RHYTHM_NS: i64 = 1_000_000_000;
+/// A job passes through fewer states than this with one statement.
+const REWRITES_MIN: usize = 5;
 /// How many labels the name of a request lists.
 const LABELS_MAX: usize = 2;
 
@@ -100,6 +102,19 @@ impl<'a> Profile<'a> {
         !effect.expires && (!is_update || effect.changed_columns().into_iter().any(is_content))
     }
 
+    /// Whether all of these update one row, which names their writer and expires in the future.
+    pub fn is_one_lease(&self, effects: &[&'a Effect]) -> bool {
+        let is_lease = |effect: &&'a Effect| {
+            let mut fields = effect.new.iter().flatten();
+            let is_future = |value| self.ledger.time_of(value) > Some(effect.made_ns + RHYTHM_NS);
+            effect.row.is_some()
+                && effect.row == effects[0].row
+                && fields.clone().any(|(_, value)| is_future(value))
+                && fields.any(|(column, _)| self.is_signature(effect, column))
+        };
+        !effects.is_empty() && effects.iter().all(is_lease)
+    }
+
     /// The label of the effects that best show that the application works. What it sends out or adds for good
     /// comes before its queue, which may still fill when nothing is done.
     pub fn main_work(&self) -> Option<String> {
@@ -161,7 +176,9 @@ impl<'a> Profile<'a> {
         WriteKind {
             name: format!("{prefix}{}", labels.join(" and ")),
             form,
-            commits: effects.iter().any(|effect| effect.commit.form == form),
+            // A call on a file has no answer that could be held.
+            commits: (effects.iter())
+                .any(|it| it.commit.form == form && it.commit.port != FILE_PORT),
             is_work: 2 * request_times(&substantial).len() > request_times(effects).len(),
             at_takeover: false,
         }
@@ -237,7 +254,24 @@ impl<'a> Profile<'a> {
                 && last.new.is_some()
                 && steps.get(&step_of(last)).is_some_and(is_open)
                 && !self.is_heartbeat(object)
+                && !self.is_succeeded(effects, until_ns)
         })
+    }
+
+    /// Whether this row was rewritten again and again by one replica, and another has begun to do the same with a
+    /// new row after `until_ns`, as with a file for each term.
+    fn is_succeeded(&self, of_row: &[&Effect], until_ns: i64) -> bool {
+        let last = of_row[of_row.len() - 1];
+        let is_rewritten = |effects: &[&Effect]| {
+            let is_alike =
+                |it: &&Effect| it.by == effects[0].by && it.statement.form == last.statement.form;
+            effects.len() >= REWRITES_MIN && effects.iter().all(is_alike)
+        };
+        let mut rows = self.rows.values();
+        is_rewritten(of_row)
+            && rows.any(|other| {
+                other[0].by != last.by && other[0].made_ns > until_ns && is_rewritten(other)
+            })
     }
 
     /// Whether each replica only renews a row of its own there.

@@ -24,6 +24,8 @@ use crate::run::observed::log::{ObservedLog, POLL};
 
 /// Two clocks are compared this often, because the thread may be interrupted between them.
 const CLOCK_SAMPLES: usize = 5;
+/// The store of the replicas' own accounts. No role has such a name.
+const FILES: &str = "/";
 
 pub(in crate::run::observed) struct AccountReader {
     log: ObservedLog,
@@ -70,14 +72,15 @@ impl AccountReader {
             let name = node.name().to_owned();
             if replicas.contains(&name) {
                 state.ledger.replicas.insert(node.addr(), name.clone());
+                reader.stores.insert(name.clone(), FILES.to_owned());
                 reader
                     .taps
                     .push((name, cluster.network().tap(node.index())?));
             } else {
                 let store = system.role_of(&name).map_or(SERVERS, |role| &role.name);
                 reader.stores.insert(name, store.to_owned());
-                reader.accounts.push((node.clone(), Lines::default()));
             }
+            reader.accounts.push((node.clone(), Lines::default()));
         }
         Ok(reader)
     }
@@ -142,7 +145,11 @@ impl AccountReader {
                     .add_line(&self.stores[node.name()], line, now_ns);
             }
         }
-        let effects = state.ledger.attribute(now_ns);
+        let mut effects = state.ledger.attribute(now_ns);
+        if state.has_begun() {
+            // A fault must not end before the work of the successor, which is all that the history will show.
+            effects.retain(|effect| !state.ledger.may_be_of_lease(effect));
+        }
         let is_settled = state.has_begun() || !self.is_learning && !has_migrated;
         drop(state);
         if self.makes_lines && is_settled {

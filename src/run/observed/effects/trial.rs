@@ -1,4 +1,4 @@
-//! Holds one write of an application in the switch, and decides when the fault on its sender has lasted long enough.
+//! Holds one write of an application, and decides when the fault on its sender has lasted long enough.
 //!
 //! No option says how long a framework locks a job. The hold lasts until another replica has worked, and has
 //! taken over every row that the sender had open.
@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster::Tap;
 use cluster::actions::step::{Direction, HoldEnding};
+use cluster::{Cluster, Tap};
 use futures_util::future::select_ok;
 use policy::HeldWrite;
 use tokio::sync::Mutex;
@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::held::{Held, TrialRecord};
+use super::holder::WriteHolder;
 use super::profile::Profile;
 use crate::definitions::events::{Hold, Schedule};
 use crate::definitions::suite::Cell;
@@ -37,7 +38,7 @@ const RETRY_MAX: Duration = Duration::from_secs(3);
 
 pub struct Trial {
     log: ObservedLog,
-    taps: BTreeMap<String, Tap>,
+    holders: BTreeMap<String, WriteHolder>,
     hold: Hold,
     /// Whether a first fault only provokes the takeover in which the write comes.
     provokes_takeover: bool,
@@ -59,12 +60,21 @@ struct State {
 
 impl Trial {
     /// `None` unless the cell holds a write.
-    pub fn of(cell: &Cell, log: &ObservedLog, taps: &BTreeMap<String, Tap>) -> Option<Trial> {
+    pub fn of(
+        cell: &Cell,
+        log: &ObservedLog,
+        cluster: &Cluster,
+        taps: &BTreeMap<String, Tap>,
+    ) -> Option<Trial> {
+        let holder_of = |(name, tap): (&String, &Tap)| {
+            let (node, tap) = (cluster.node(name)?.clone(), tap.clone());
+            Some((name.clone(), WriteHolder { node, tap }))
+        };
         let (system, params) = (&cell.system, &cell.system_params);
         let trial = Trial {
             hold: system.held_write(params)?.parse().ok()?,
             log: log.clone(),
-            taps: taps.clone(),
+            holders: taps.iter().filter_map(holder_of).collect(),
             provokes_takeover: cell.nemesis.faults.len() > 1,
             lease: Duration::from_nanos(system.lease_ns(params).unwrap_or(0)),
             shares_work: system.shares_work(params),
@@ -104,7 +114,7 @@ impl Trial {
     }
 
     fn catch_others(&self, node: &str, fault: u64) -> JoinHandle<Option<Held>> {
-        let mut others = self.taps.clone();
+        let mut others = self.holders.clone();
         others.remove(node);
         let (log, form, within) = (self.log.clone(), self.hold.form, self.takeover_within());
         tokio::spawn(
@@ -113,14 +123,15 @@ impl Trial {
     }
 
     /// A standby may send the same request without any effect, so the replicas that have made it come first.
-    fn senders(&self) -> BTreeMap<String, Tap> {
+    fn senders(&self) -> BTreeMap<String, WriteHolder> {
         let state = self.log.state();
         let mut effects = state.ledger.effects.iter().rev();
         let latest =
             effects.find(|it| [it.statement.form, it.commit.form].contains(&self.hold.form));
-        let mut taps = self.taps.clone();
-        taps.retain(|node, _| self.shares_work || latest.is_none_or(|effect| effect.by == *node));
-        taps
+        let mut holders = self.holders.clone();
+        holders
+            .retain(|node, _| self.shares_work || latest.is_none_or(|effect| effect.by == *node));
+        holders
     }
 
     /// A reply is worth holding only if its request has had an effect.
@@ -161,9 +172,9 @@ impl Trial {
         false
     }
 
-    /// Returns how many connections it has reset. The switch is gone only during teardown.
+    /// Returns how many connections it has reset.
     async fn end_hold(&self, node: &str, fault: u64, ending: HoldEnding) -> usize {
-        self.taps[node].end_hold(fault, ending).await.unwrap_or(0)
+        self.holders[node].end_hold(fault, ending).await
     }
 
     fn takeover_within(&self) -> Duration {
@@ -194,7 +205,7 @@ impl Trial {
             None => None,
         };
         let outcome =
-            if rival.is_some() || self.taps.len() == 1 || self.has_taken_over(&held, units) {
+            if rival.is_some() || self.holders.len() == 1 || self.has_taken_over(&held, units) {
                 HeldWrite::Accepted
             } else if waited < self.takeover_within() {
                 // A frozen host keeps its sessions alive, and with them their locks.
@@ -238,8 +249,16 @@ impl Trial {
             sleep(REPORTED_WITHIN / 2).await;
         }
         catcher.inspect(JoinHandle::abort);
-        for node in self.taps.keys() {
+        for node in self.holders.keys() {
             self.end_hold(node, RIVAL, HoldEnding::Release).await;
+        }
+        // Otherwise the work would seem to have waited for the repair.
+        let deadline = Instant::now() + RETRY_MAX + self.log.work_interval();
+        while self.hold.schedule == Schedule::Raced
+            && self.units_of_others(held) == 0
+            && Instant::now() < deadline
+        {
+            sleep(POLL).await;
         }
     }
 
@@ -267,15 +286,15 @@ impl Trial {
 /// Holds the next such message of one of these replicas.
 async fn catch(
     log: &ObservedLog,
-    taps: &BTreeMap<String, Tap>,
+    holders: &BTreeMap<String, WriteHolder>,
     fault: u64,
     form: u32,
     message: Direction,
     within: Duration,
 ) -> Option<Held> {
-    let holds = taps.iter().map(|(node, tap)| {
+    let holds = holders.iter().map(|(node, holder)| {
         Box::pin(async move {
-            let port = tap.hold(fault, form, message).await?;
+            let port = holder.hold(log, fault, form, message).await?;
             Ok::<_, cluster::Error>(Held {
                 node: node.clone(),
                 port,
@@ -285,10 +304,9 @@ async fn catch(
     });
     let first = timeout(within, select_ok(holds)).await;
     let held = first.ok().and_then(Result::ok).map(|(held, _)| held);
-    for (node, tap) in taps {
+    for (node, holder) in holders {
         if held.as_ref().is_none_or(|held| held.node != *node) {
-            // The switch is gone only during teardown.
-            let _ = tap.end_hold(fault, HoldEnding::Release).await;
+            holder.end_hold(fault, HoldEnding::Release).await;
         }
     }
     held

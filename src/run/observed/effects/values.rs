@@ -66,7 +66,7 @@ pub(super) fn as_time_s(value: &str) -> Option<f64> {
 }
 
 /// A key or path without its ids, such as `job:*:lock`, which names all that are like it.
-pub(super) fn shape_of(path: &str) -> String {
+pub fn shape_of(path: &str) -> String {
     let is_separator = |character| ":/.{}".contains(character);
     let mut shape = String::new();
     for part in path.split_inclusive(is_separator) {
