@@ -30,7 +30,7 @@ DDL_WATCHED_S = 2
 TRIGGER = """
 create trigger {schema}.{name} after {verb} on {schema}.{table} for each row begin
     declare continue handler for 1054 begin end;
-    insert into schism.effects (thread, effect) values (connection_id(), json_object('client', concat(substring_index(user(), '@', -1), ':0'),
+    insert into schism.effects (thread, effect) values (connection_id(), json_object('client', substring_index(user(), '@', -1),
         'time', unix_timestamp(sysdate(6)), 'in_transaction', @@in_transaction > 0, 'verb', '{verb}', 'table', {label}, 'key', json_array({key}),
         'old', {old}, 'new', {new}));
 end
@@ -53,7 +53,7 @@ class Account:
         self.last_id = 0
         # The ids below it whose transactions have not committed yet, if they ever do.
         self.gaps: set[int] = set()
-        self.clients: dict[int, str] = {}
+        self.ports: dict[int, str] = {}
 
     def ask(self, statement: str) -> Any:
         with self.connection.cursor() as cursor:
@@ -94,7 +94,8 @@ class Account:
         return True
 
     def print_new_effects(self) -> None:
-        self.clients |= dict(self.ask("select id, host from information_schema.processlist"))
+        # Within a trigger, the list has the host of the trigger's definer, so only the port is the client's.
+        self.ports |= dict(self.ask("select id, substring_index(host, ':', -1) from information_schema.processlist where host like '%:%'"))
         asked = time.time()
         now = float(self.ask("select unix_timestamp(sysdate(6))")[0][0])
         skew = 0 if asked - SKEW_MIN_S < now < time.time() + SKEW_MIN_S else now - asked
@@ -103,11 +104,12 @@ class Account:
             self.gaps = (self.gaps | set(range(self.last_id + 1, number))) - {number}
             self.last_id = max(self.last_id, number)
             effect = json.loads(text)
-            say(**effect | {"client": self.clients.get(thread, effect["client"]), "time": effect["time"] - skew, "in_transaction": bool(effect["in_transaction"])})
+            client = f"{effect['client']}:{self.ports.get(thread, 0)}"
+            say(**effect | {"client": client, "time": effect["time"] - skew, "in_transaction": bool(effect["in_transaction"])})
 
     def follow(self) -> None:
         self.connection = pymysql.connect(host=sys.argv[1], port=int(sys.argv[2]), user="schism", autocommit=True, charset="utf8mb4")
-        self.clients.clear()
+        self.ports.clear()
         self.ask(TABLE)
         self.ask("set lock_wait_timeout = 0")
         count, watched_until, is_installed = None, 0.0, False
