@@ -24,7 +24,7 @@ jobs:
             "nightly --shard 1/5", "nightly --shard 2/5", "nightly --shard 3/5", "nightly --shard 4/5", "nightly --shard 5/5"
           ]') }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - name: Allow unprivileged user namespaces, and load the modules that the tests use

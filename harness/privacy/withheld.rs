@@ -197,6 +197,16 @@ impl Withheld {
         writeln!(file, "printf %s {}", shell::quote(&self.reveal_as_json()))
     }
 
+    /// The name and text of the script of a lasting copy of a running cluster, to which a run may have no access.
+    pub fn script_that_decrypts(&self) -> Option<(String, String)> {
+        let text = format!(
+            "# The values that system.toml withholds. On another host, they need SCHISM_KEY: see `schism docs sharing`.\n\
+             exec \"$SCHISM\" withheld --encrypted <<'END'\n{}\nEND\n",
+            encryption::encrypt(&self.reveal_as_json(), &[])
+        );
+        self.has_placeholders().then(|| (SCRIPT.to_owned(), text))
+    }
+
     /// The name and text of the script of a lasting copy, if it needs one. That script has no value
     /// itself, because the copy may be committed. It passes `arguments` to `schism withheld`.
     pub fn script_that_reads(&self, arguments: &[String]) -> Option<(String, String)> {

@@ -711,8 +711,11 @@ pub struct WithheldArgs {
     /// The Compose services, as they were given to `schism init`.
     #[arg(long, value_name = "NAME", requires = "compose")]
     pub service: Vec<String>,
+    /// Decrypt the values on standard input, and read no file.
+    #[arg(long)]
+    pub encrypted: bool,
     /// The files and directories.
-    #[arg(required = true)]
+    #[arg(required_unless_present = "encrypted")]
     pub files: Vec<PathBuf>,
 }
 

@@ -45,6 +45,16 @@ pub fn print_env_file_variable(name: &str, files: &[PathBuf]) -> Exit {
 }
 
 pub fn print_withheld(args: &WithheldArgs) -> Exit {
+    if args.encrypted {
+        let text = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
+        return match systems::encryption::decrypt(&text) {
+            Ok(values) => {
+                output::print_unescaped(&values);
+                Exit::Passed
+            }
+            Err(error) => usage_error(error),
+        };
+    }
     let layout = Layout {
         servers: args.servers,
         ..Layout::default()
@@ -233,17 +243,18 @@ fn copy_configuration(
         let comment = String::from_iter(summary.lines().flat_map(|line| ["# ", line, "\n"]));
         *definition = definition.replacen("\n\n", &format!("\n\n{comment}\n"), 1);
     }
-    let mut arguments = Vec::from_iter(layout.servers.map(|count| format!("--servers={count}")));
-    for source in sources {
-        if is_address(source) {
-            arguments.push(source.clone());
-        } else {
+    let script = if sources.iter().any(|source| is_address(source)) {
+        copy.withheld.script_that_decrypts()
+    } else {
+        let mut arguments =
+            Vec::from_iter(layout.servers.map(|count| format!("--servers={count}")));
+        for source in sources {
             let path = std::path::absolute(source).map_err(usage_error)?;
             arguments.push(path.display().to_string());
         }
-    }
-    copy.files
-        .extend(copy.withheld.script_that_reads(&arguments));
+        copy.withheld.script_that_reads(&arguments)
+    };
+    copy.files.extend(script);
     copy.files.extend(copy.saved_files());
     Ok((copy, summary))
 }

@@ -166,6 +166,14 @@ impl<'a> Parts<'_, 'a> {
 impl<'a> Service<'a> {
     /// `parts` are its definitions in the files of a project, the overriding one last.
     pub fn read(name: &'a str, parts: &[Item<'a>]) -> Result<Service<'a>, Invalid<'a>> {
+        for part in parts {
+            let mut entries = part.node.entries().iter();
+            if let Some((_, node)) = entries.find(|(key, _)| !is_key_of_service(key)) {
+                return Err(part
+                    .with(node)
+                    .invalid("a service has no such key; check its spelling"));
+            }
+        }
         let parts = Parts(parts);
         let mut environment = Vec::new();
         for item in parts.all("environment") {
@@ -208,9 +216,29 @@ impl<'a> Service<'a> {
     }
 }
 
-/// Whether Compose starts the service of this definition only on request.
-pub fn has_profile(service: &Node) -> bool {
-    !service.items_of("profiles").is_empty()
+/// Compose refuses any other key, so one that is misspelt must not be skipped. The last few are of its first version.
+fn is_key_of_service(key: &str) -> bool {
+    const KEYS: &str = "annotations attach blkio_config build cap_add cap_drop cgroup cgroup_parent command configs \
+        container_name cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset \
+        credential_spec depends_on deploy develop device_cgroup_rules devices dns dns_opt dns_search domainname \
+        entrypoint env_file environment expose extends external_links extra_hosts gpus group_add healthcheck hostname \
+        image init ipc isolation label_file labels links logging mac_address mem_limit mem_reservation mem_swappiness \
+        memswap_limit models network_mode networks oom_kill_disable oom_score_adj pid pids_limit platform ports \
+        post_start pre_start pre_stop privileged profiles provider pull_policy pull_refresh_after read_only restart runtime scale \
+        secrets security_opt shm_size stdin_open stop_grace_period stop_signal storage_opt sysctls tmpfs tty ulimits \
+        use_api_socket user userns_mode uts volumes volumes_from working_dir \
+        dockerfile log_driver log_opt net volume_driver";
+    key.starts_with("x-") || KEYS.split(' ').any(|known| known == key)
+}
+
+/// Whether Compose starts the service with these definitions, if these profiles are enabled.
+pub fn is_enabled(parts: &[Item<'_>], profiles: &[String]) -> bool {
+    let parts = Parts(parts);
+    let own = Vec::from_iter(parts.items("profiles").filter_map(|item| item.text().ok()));
+    own.is_empty()
+        || profiles
+            .iter()
+            .any(|name| name == "*" || own.contains(&name.as_str()))
 }
 
 /// The directory of the context, and the Dockerfile in it, for a value of `build`.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::error::{ComposeError, FLATTEN};
 use super::group::ServiceGroup;
+use super::model::{self, Item};
 use super::product::KnownProduct;
 use super::project::Project;
 use super::sentinels::is_sentinel;
@@ -31,8 +32,13 @@ impl Project<'_> {
     ) -> Result<Vec<ServiceGroup>, ComposeError> {
         let all = validated_services(root)?;
         let mut groups = Vec::new();
+        let profiles = self.variables.profiles();
+        let is_enabled = |node| model::is_enabled(&[Item { file: 0, node }], &profiles);
+        // If none starts without a profile, the user must mean those that have one.
+        let has_enabled = all.iter().any(|(_, service)| is_enabled(service));
         let mut others: Vec<&NamedService> = all
             .iter()
+            .filter(|(_, service)| is_enabled(service) || !has_enabled)
             .filter(|(name, service)| !is_helper_service(name, service, all))
             .collect();
         if wanted.is_empty() {
@@ -42,7 +48,7 @@ impl Project<'_> {
             let servers = guess_server_group(&groups).ok_or_else(|| {
                 ComposeError::new(
                     0,
-                    "no service looks like a server: name them with --service",
+                    "no service looks like a server: name them with --service, or enable their profile in COMPOSE_PROFILES",
                 )
             })?;
             groups[..=servers].rotate_right(1);
@@ -72,7 +78,9 @@ impl Project<'_> {
         for entry in all.iter().filter(|(name, _)| !chosen.contains(name)) {
             self.omissions.add(
                 &entry.0,
-                if is_helper_service(&entry.0, &entry.1, all) {
+                if has_enabled && !is_enabled(&entry.1) {
+                    "the whole service: COMPOSE_PROFILES does not enable its profile"
+                } else if is_helper_service(&entry.0, &entry.1, all) {
                     "the whole service: it looks like a job or a tool; a job belongs in `setup`"
                 } else {
                     "the whole service: the servers of --service do not use it"
@@ -140,6 +148,7 @@ fn add_to_groups(groups: &mut Vec<ServiceGroup>, replicas: Vec<Service>) {
         other.origin == service.origin
             && is_sidecar(other) == is_sidecar(service)
             && is_sentinel(other) == is_sentinel(service)
+            && cluster_name(other) == cluster_name(service)
             && (has_one_primary
                 || is_sentinel(service)
                 || identifying_command_words(other) == identifying_command_words(service))
@@ -148,6 +157,15 @@ fn add_to_groups(groups: &mut Vec<ServiceGroup>, replicas: Vec<Service>) {
         Some(group) => group.services.extend(replicas),
         None => groups.push(ServiceGroup::new(replicas)),
     }
+}
+
+/// The name that a server's flags give its cluster, by which servers with the same command differ.
+fn cluster_name(service: &Service) -> Option<&str> {
+    const FLAGS: [&str; 3] = ["--replSet", "--cluster_name", "--initial-cluster-token"];
+    let words = service.plain_argv.iter();
+    let mut words = words.flat_map(|word| word.split(|c: char| c == '=' || c.is_whitespace()));
+    words.find(|word| FLAGS.contains(word))?;
+    words.next()
 }
 
 /// The words that identify what a command runs: programs, scripts, modules and subcommands, but not
@@ -213,10 +231,9 @@ fn is_helper_service(name: &str, service: &Node, all: &[NamedService]) -> bool {
     let conditions = all
         .iter()
         .filter_map(|(_, other)| other.get("depends_on")?.get(name));
-    super::model::has_profile(service)
-        || conditions
-            .filter_map(|on| on.text_of("condition"))
-            .any(|on| on == "service_completed_successfully")
+    conditions
+        .filter_map(|on| on.text_of("condition"))
+        .any(|on| on == "service_completed_successfully")
         || name
             .split(|c: char| !c.is_alphabetic())
             .any(|word| HELPER_WORDS.contains(&word))

@@ -192,6 +192,29 @@ impl Variables {
         }
     }
 
+    /// The profiles that `COMPOSE_PROFILES` enables.
+    pub fn profiles(&self) -> Vec<String> {
+        const NAME: &str = "COMPOSE_PROFILES";
+        let list = std::env::var(NAME)
+            .ok()
+            .or(self.from_files.get(NAME).cloned());
+        let list = list.unwrap_or_default();
+        list.split(',').map(|name| name.trim().to_owned()).collect()
+    }
+
+    /// Like [`Variables::read_env_file`], for one that may also refer to the entries of a service's earlier files.
+    pub fn read_env_file_after(
+        &mut self,
+        path: &Path,
+        earlier: &[(String, String)],
+    ) -> anyhow::Result<Vec<(String, String)>> {
+        let outer = self.from_files.clone();
+        self.from_files = earlier.iter().cloned().chain(outer.clone()).collect();
+        let entries = self.read_env_file(path);
+        self.from_files = outer;
+        entries
+    }
+
     /// The entries of an environment file, which may refer to earlier ones.
     pub fn read_env_file(&mut self, path: &Path) -> anyhow::Result<Vec<(String, String)>> {
         let text = read_text(path).map_err(|error| anyhow!(error.in_words()))?;
@@ -215,7 +238,10 @@ impl Variables {
                 .parse_env_value(value, lines.by_ref().map(|(_, line)| line))
                 .with_context(|| format!("{}:{number}", path.display()))?;
             let name = name.trim().to_owned();
-            self.from_files.insert(name.clone(), value.clone());
+            // The project's own variables come first.
+            if !outer.contains_key(&name) || name == "COMPOSE_PROJECT_NAME" {
+                self.from_files.insert(name.clone(), value.clone());
+            }
             entries.push((name, value));
         }
         self.from_files = outer;

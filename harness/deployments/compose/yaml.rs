@@ -10,7 +10,7 @@ use super::error::{ComposeError, FLATTEN};
 use params::error_text;
 
 const DEPTH_MAX: usize = 64;
-/// The maximum number of YAML nodes; nested aliases can expand exponentially.
+/// The maximum number of YAML nodes beyond those that the length of a file explains; nested aliases can expand exponentially.
 const NODES_MAX: usize = 200_000;
 /// This much text counts as one node, because an alias copies its text too.
 const BYTES_PER_NODE: usize = 64;
@@ -192,6 +192,7 @@ struct TreeBuilder<'a> {
     /// Each anchored node with its size.
     anchors: BTreeMap<usize, (Node, usize)>,
     nodes: usize,
+    nodes_max: usize,
 }
 
 impl TreeBuilder<'_> {
@@ -201,6 +202,7 @@ impl TreeBuilder<'_> {
             parser: Parser::new_from_str(source),
             anchors: BTreeMap::new(),
             nodes: 0,
+            nodes_max: NODES_MAX + source.len() / 8,
         }
     }
 
@@ -221,7 +223,7 @@ impl TreeBuilder<'_> {
             Event::Scalar(text, ..) => 1 + text.len() / BYTES_PER_NODE,
             _ => 1,
         };
-        if depth > DEPTH_MAX || self.nodes > NODES_MAX {
+        if depth > DEPTH_MAX || self.nodes > self.nodes_max {
             return Err(ComposeError::new(
                 line,
                 "the file is too large or nested too deeply",
@@ -264,6 +266,16 @@ impl TreeBuilder<'_> {
             Event::MappingStart(anchor, tag) => (self.read_mapping(depth + 1)?, anchor, tag),
         };
         let has_tag = |name: &str| tag.as_ref().is_some_and(|tag| tag.suffix == name);
+        let is_known = [
+            "str", "int", "float", "bool", "null", "map", "seq", "merge", "reset", "override",
+        ]
+        .into_iter()
+        .any(has_tag);
+        if tag.is_some() && !is_known {
+            let message =
+                "schism does not know what this tag makes of its value: write the value itself";
+            return Err(ComposeError::new(line, message));
+        }
         let is_reset = has_tag("reset");
         let node = Node {
             line,

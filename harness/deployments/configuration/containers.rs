@@ -9,3 +9,4 @@ pub mod manifests;
 mod tests;
 
 pub use container::version_in_tag;
+pub use images::may_have_server;

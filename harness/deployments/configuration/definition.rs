@@ -5,6 +5,7 @@ use systems::init::{self, Files};
 use systems::scratch::Scratch;
 use toml::{Table, Value};
 
+use super::host_version;
 use super::{
     Condition, ExpectedSettings, Note, NoteKind, Original, Setting, SystemCopy, nested, template,
 };
@@ -35,6 +36,8 @@ impl Definition {
         version: Option<&str>,
         vocabulary: &Vocabulary,
     ) -> Definition {
+        // The host's own version needs no download.
+        let version = version.filter(|version| host_version::of(base).as_deref() != Some(version));
         let extends = version.map_or(base.to_owned(), |version| format!("{base}@{version}"));
         let table = Table::from_iter([("extends".to_owned(), extends.into())]);
         Definition {

@@ -17,6 +17,8 @@ use std::sync::LazyLock;
 
 use params::SpecError;
 
+use super::clusters::Membership;
+use super::hosts::Address;
 use super::key_table::KeyTable;
 use super::member::{self as given, Configured};
 use super::product::{Collected, Product};
@@ -81,6 +83,31 @@ impl Product for Etcd {
         vocabulary: &Vocabulary,
     ) -> Result<SystemCopy, SpecError> {
         copy::build(&Member::all(members), layout, vocabulary)
+    }
+
+    fn membership(&self, configured: &Configured) -> Membership {
+        let (member, mut membership) = (Member::of(configured), Membership::default());
+        let peers = member
+            .value("initial-cluster")
+            .unwrap_or_default()
+            .split(',');
+        for (name, url) in peers.filter_map(|peer| peer.split_once('=')) {
+            if let Some(Address {
+                host,
+                port: Some(port),
+                ..
+            }) = Address::parse(url.trim())
+            {
+                membership.tie_to_address(&configured.host, &host, port);
+                membership.labels.insert(name.trim().to_owned());
+            }
+        }
+        for (name, usual_port) in [("listen-client-urls", 2379), ("listen-peer-urls", 2380)] {
+            let url = member.urls(name).unwrap_or_default().pop();
+            let port = url.and_then(|url| url.port).unwrap_or(usual_port);
+            membership.labels.insert(port.to_string());
+        }
+        membership
     }
 
     fn known_words(&self) -> &'static str {

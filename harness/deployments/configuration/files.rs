@@ -99,6 +99,11 @@ impl Files {
         self.written.insert(path.clone(), source.at(path));
     }
 
+    /// Removes a file that was written. Returns whether there was one.
+    pub fn remove(&mut self, path: &str) -> bool {
+        self.written.remove(&self.absolute(path)).is_some()
+    }
+
     /// What was written below a directory, with the paths relative to it.
     pub fn written_below(&self, dir: &Path) -> Vec<(PathBuf, Source)> {
         let mut found = Vec::new();

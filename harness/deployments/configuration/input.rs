@@ -1,5 +1,6 @@
 //! Turns what the user gave into members, reads their settings, and accounts for every file.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use params::SpecError;
@@ -15,10 +16,10 @@ use super::program::Program;
 use super::reader::{COPY_RUNNING, Reader};
 use super::setting::{self, Setting};
 use super::shell::Shell;
-use super::source::{Source, path_error};
+use super::source::{Source, Unfollowed, path_error};
 use super::sources::Sources;
 use super::system_copy::{Note, NoteKind};
-use super::{indirect, live, unit};
+use super::{clusters, indirect, live, unit};
 
 /// A file with one of these endings may have settings, so it matters if it cannot be read.
 const SETTINGS_ENDINGS: &[&str] = &[
@@ -55,6 +56,8 @@ struct Reading {
     notes: Vec<Note>,
     /// That of the product which is being read.
     data: Data,
+    /// The product, ports and names that select a cluster.
+    wanted: Vec<String>,
 }
 
 /// Returns `None` if the files have no server of a product that can be copied.
@@ -98,7 +101,10 @@ fn without_server(manifest: &Source) -> SpecError {
 pub fn read_running(addresses: &[String]) -> Result<Deployment, SpecError> {
     let mut reading = Reading::new(Sources::default());
     let members = live::members(addresses, &mut reading.notes)?;
-    let Some(product) = first_product(&members) else {
+    reading.wanted = live::selectors(addresses);
+    let mut products = members.iter().map(|member| product_of(member.program));
+    let named = products.find(|product| reading.wanted.iter().any(|it| it == product.name()));
+    let Some(product) = named.or(first_product(&members)) else {
         return Err(path_error(
             Path::new(&addresses[0]),
             "found no server of etcd, ZooKeeper, Patroni, Sentinel or NATS",
@@ -146,6 +152,7 @@ impl Reading {
             sources,
             notes: Vec::new(),
             data: Data::default(),
+            wanted: Vec::new(),
         }
     }
 
@@ -202,11 +209,18 @@ impl Reading {
             .extend(std::mem::take(&mut self.data).notes(true));
         let store = product.store(&members).map(product_of);
         if let Some(store) = store {
+            // Of several stores, the members name theirs by its port.
+            let values = all_settings(&members).map(|setting| setting.value.expose());
+            let numbers = values.flat_map(|value| value.split(|c: char| !c.is_ascii_digit()));
+            self.wanted = Vec::from_iter(numbers.map(str::to_owned));
             members.extend(self.read_product(store, input)?);
             self.notes.extend(self.data.notes(false));
         }
         if let Input::Listed(all) = input {
             self.note_other_servers(all, &members);
+        }
+        for Unfollowed { place, what } in self.sources.unfollowed.clone() {
+            self.note(NoteKind::Unresolved, format!("The script of {place} uses {what}, which schism does not follow, so the copy may have other settings. To test what really runs, {COPY_RUNNING}."));
         }
         self.account_for_files(product, matches!(input, Input::Collected(_)));
         Ok(Deployment {
@@ -222,7 +236,7 @@ impl Reading {
         product: &dyn Product,
         input: &Input,
     ) -> Result<Vec<Configured>, SpecError> {
-        let members = match input {
+        let members: Vec<Member> = match input {
             Input::Listed(all) => {
                 let own = all
                     .iter()
@@ -241,20 +255,54 @@ impl Reading {
             // Redis and Sentinel may share each host.
             limits::check_members(members.len() / 2, &first.arguments)?;
         }
-        members
-            .iter()
-            .filter_map(|member| self.read_member(product, member).transpose())
-            .collect()
+        let mut read = Vec::new();
+        let mut watched_ports = BTreeSet::new();
+        // The sentinels say which servers of Redis may be sent a password.
+        let mut order = Vec::from_iter(0..members.len());
+        order.sort_by_key(|&index| members[index].program == Program::Redis);
+        for index in order {
+            let mut notes = Vec::new();
+            match self.read_member(product, &members[index], &mut notes, &mut watched_ports)? {
+                Some(configured) => read.push((index, configured, notes)),
+                None => self.notes.append(&mut notes),
+            }
+        }
+        read.sort_by_key(|(index, ..)| *index);
+        let all = Vec::from_iter(read.iter().map(|(_, configured, _)| configured.clone()));
+        let selected = match input {
+            Input::Listed(_) => clusters::select(product, &all, &self.wanted)?,
+            Input::Collected(_) => BTreeSet::from_iter(0..all.len()),
+        };
+        let mut kept = Vec::new();
+        for (position, (index, configured, mut notes)) in read.into_iter().enumerate() {
+            if selected.contains(&position) {
+                self.notes.append(&mut notes);
+                self.data.add(product, &members[index], &configured);
+                kept.push(configured);
+            } else {
+                let text = format!(
+                    "A server on {} that is no member of this cluster.",
+                    configured.name
+                );
+                self.note(NoteKind::LeftOut, text);
+            }
+        }
+        Ok(kept)
     }
 
     fn read_member(
         &mut self,
         product: &dyn Product,
         member: &Member,
+        notes: &mut Vec<Note>,
+        watched_ports: &mut BTreeSet<u16>,
     ) -> Result<Option<Configured>, SpecError> {
         self.sources.record_places(&member.arguments);
-        let mut reader = Reader::new(member, &mut self.sources, &mut self.notes);
+        let mut reader = Reader::new(member, &mut self.sources, notes);
+        reader.watched_ports.clone_from(watched_ports);
         let mut configured = Configured::of(member, product.read(&mut reader)?);
+        reader.note_edited_files();
+        *watched_ports = reader.watched_ports;
         if reader.is_left_out {
             return Ok(None);
         }
@@ -270,7 +318,6 @@ impl Reading {
                 .help("remove most of those that only repeat others, such as users"));
         }
         self.sources.record_places(&configured.settings);
-        self.data.add(product, member, &configured);
         Ok(Some(configured))
     }
 

@@ -5,6 +5,8 @@ use params::SpecError;
 use super::setting::{self, Setting};
 
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
+/// A rendered chart may have dashboards and definitions of resources beside the servers.
+pub const MANIFEST_BYTES_MAX: u64 = 32 << 20;
 /// The files that are given, and those that the members open.
 pub const FILES_MAX: usize = 1000;
 pub const INCLUDE_DEPTH_MAX: usize = 10;

@@ -33,6 +33,14 @@ pub fn commands(addresses: &[String]) -> Result<String, SpecError> {
     ))
 }
 
+/// What follows `#` in the addresses: a product, or a port or name of one cluster.
+pub fn selectors(addresses: &[String]) -> Vec<String> {
+    let found = addresses
+        .iter()
+        .filter_map(|address| address.split_once('#'));
+    found.map(|(_, selector)| selector.to_owned()).collect()
+}
+
 pub fn members(addresses: &[String], notes: &mut Vec<Note>) -> Result<Vec<Member>, SpecError> {
     let mut targets: Vec<Target> = Vec::new();
     for address in addresses {
@@ -45,6 +53,10 @@ pub fn members(addresses: &[String], notes: &mut Vec<Note>) -> Result<Vec<Member
         }
     }
     let is_alone = targets.len() == 1;
+    // The containers of a pod may share their processes. A server then counts for the one that starts it.
+    targets.sort_by_key(|target| {
+        target.declared.as_ref().is_some_and(Vec::is_empty) && target.shares_processes
+    });
     let results = thread::scope(|scope| {
         let threads = Vec::from_iter(
             targets
@@ -60,7 +72,14 @@ pub fn members(addresses: &[String], notes: &mut Vec<Note>) -> Result<Vec<Member
     let mut members = Vec::new();
     for result in results {
         let (found, own_notes) = result?;
-        members.extend(found);
+        for member in found {
+            if !members
+                .iter()
+                .any(|other| processes::is_same(other, &member))
+            {
+                members.push(member);
+            }
+        }
         notes.extend(own_notes);
     }
     Ok(members)

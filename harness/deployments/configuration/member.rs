@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::clusters::Membership;
 use super::files::Files;
 use super::fork::Fork;
 use super::hosts;
@@ -146,6 +147,7 @@ pub struct Reported {
     pub members: Option<usize>,
     /// The lowest replica count among its streams.
     pub replicas_min: Option<usize>,
+    pub membership: Membership,
 }
 
 impl Configured {

@@ -7,6 +7,7 @@
 //! Their text is [`Private`]. Only what the [`Vocabulary`] knows to be harmless leaves this module.
 
 mod certificates;
+mod clusters;
 mod condition;
 mod containers;
 mod data;
@@ -17,6 +18,7 @@ mod effective;
 mod expiry;
 mod files;
 mod fork;
+mod host_version;
 mod hosts;
 mod indirect;
 mod input;

@@ -22,6 +22,7 @@ use std::sync::LazyLock;
 
 use params::SpecError;
 
+use super::clusters::Membership;
 use super::key_table::KeyTable;
 use super::member::{Configured, Member};
 use super::product::{Collected, Product};
@@ -69,6 +70,23 @@ impl Product for Patroni {
         vocabulary: &Vocabulary,
     ) -> Result<SystemCopy, SpecError> {
         copy::build(members, layout, vocabulary)
+    }
+
+    fn membership(&self, member: &Configured) -> Membership {
+        let mut membership = Membership::default();
+        let value = |key| setting::value(&member.settings, key);
+        if let Some(scope) = value("scope") {
+            let group = value("citus.group").unwrap_or_default();
+            let namespace = value("namespace").unwrap_or("service").trim_matches('/');
+            membership
+                .ties
+                .insert(format!("{namespace}/{scope}/{group}"));
+        }
+        let ports =
+            ["postgresql.listen", "restapi.listen"].map(|key| value(key)?.rsplit(':').next());
+        let labels = ports.into_iter().chain([value("name")]).flatten();
+        membership.labels.extend(labels.map(str::to_owned));
+        membership
     }
 
     fn known_words(&self) -> &'static str {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use params::SpecError;
 
+use super::clusters::Membership;
 use super::key_table::{KeyTable, Kind};
 use super::member::{Configured, Member};
 use super::passwords;
@@ -39,6 +40,11 @@ pub trait Product: Sync {
 
     /// The settings of one member, from its command line, its environment and the files that those lead to.
     fn read(&self, reader: &mut Reader<'_>) -> Result<Vec<Setting>, SpecError>;
+
+    /// What a member's settings say of its cluster. A running server may report more.
+    fn membership(&self, _member: &Configured) -> Membership {
+        Membership::default()
+    }
 
     /// The server through which these members coordinate, if its own settings matter to their copy.
     fn store(&self, _members: &[Configured]) -> Option<Program> {

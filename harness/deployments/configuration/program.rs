@@ -54,6 +54,8 @@ impl Program {
         Some(match name {
             "patroni" | "patroni.py" => Program::Patroni,
             "etcd" => Program::Etcd,
+            // Several releases may be installed side by side.
+            _ if name.starts_with("etcd-v3") || name.starts_with("etcd-3") => Program::Etcd,
             "zkServer.sh" | "zookeeper-server-start" | "zookeeper-server-start.sh" => {
                 Program::ZooKeeper
             }

@@ -1,5 +1,6 @@
 //! Opens the files of one member for a product, and records what could not be read.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use params::SpecError;
@@ -16,6 +17,9 @@ use super::unknown;
 /// The remedy for whatever only a running server knows.
 pub const COPY_RUNNING: &str = "copy the running cluster instead, with `schism assess ssh://HOST1 ssh://HOST2 ...`, `docker://PROJECT` or `k8s://NAMESPACE/statefulset/NAME`";
 
+/// A host tells the start of a process only to this many seconds.
+const CLOCK_ERROR_S: u64 = 1;
+
 pub struct Reader<'a> {
     pub member: &'a Member,
     pub sources: &'a mut Sources,
@@ -30,6 +34,12 @@ pub struct Reader<'a> {
     pub reported: Reported,
     /// Whether the member has no part in the copy.
     pub is_left_out: bool,
+    /// When a running server last read its files, in seconds since 1970. `None` if it confirms what they say.
+    pub loaded_s: Option<u64>,
+    /// When each of those that it has opened was last changed.
+    changes: Vec<(PathBuf, u64)>,
+    /// The ports at which the members that were read so far expect others.
+    pub watched_ports: BTreeSet<u16>,
 }
 
 impl<'a> Reader<'a> {
@@ -48,6 +58,12 @@ impl<'a> Reader<'a> {
             fork: None,
             reported: Reported::default(),
             is_left_out: false,
+            loaded_s: member
+                .running
+                .as_ref()
+                .and_then(|server| server.started_s()),
+            changes: Vec::new(),
+            watched_ports: BTreeSet::new(),
         }
     }
 
@@ -66,7 +82,31 @@ impl<'a> Reader<'a> {
     /// Notes that a running server did not tell `what`, so that its files must stand in.
     pub fn note_unanswered(&mut self, what: &str) {
         let host = self.host_name();
-        self.note(NoteKind::Unresolved, format!("The server on {host} did not tell {what}, which may have changed since it started. Its host needs bash or nc for the request, and openssl for TLS."));
+        let why = if self.is_paused() {
+            "Its process is paused: resume it."
+        } else {
+            "Check that it answers. Its host needs bash or nc for the request, and openssl for TLS."
+        };
+        self.note(NoteKind::Unresolved, format!("The server on {host} did not tell {what}, which may have changed since it started. {why}"));
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.member
+            .running
+            .as_ref()
+            .is_some_and(|server| server.is_paused())
+    }
+
+    /// Notes the files that a running server may not have read as they are now.
+    pub fn note_edited_files(&mut self) {
+        for (path, changed_s) in std::mem::take(&mut self.changes) {
+            if self
+                .loaded_s
+                .is_some_and(|loaded_s| changed_s > loaded_s + CLOCK_ERROR_S)
+            {
+                self.note(NoteKind::Unresolved, format!("{} was changed after its server had started, so that server may run with other settings. Restart it, or pass the files to test what they say.", path.display()));
+            }
+        }
     }
 
     /// Notes that a running server has another value than its file.
@@ -108,6 +148,8 @@ impl<'a> Reader<'a> {
             }
             found => found?,
         };
+        // The server itself writes such a file.
+        let found = found.map(Source::without_time);
         if let Some(file) = &found {
             self.accept(file)?;
         }
@@ -144,14 +186,19 @@ impl<'a> Reader<'a> {
         }
         let by = Setting::new("", "").at(from.place(line, line));
         let mut found = Vec::new();
+        let earlier_changes = self.changes.len();
         if let Some(own) = from.seen_as.as_ref().filter(|own| own.is_absolute()) {
             found = self.open_all(&by, &own.with_file_name(pattern).to_string_lossy())?;
         }
         if found.is_empty() {
             found = self.open_all(&by, pattern)?;
         }
+        if from.changed_s.is_none() {
+            self.changes.truncate(earlier_changes);
+        }
         for file in &mut found {
             file.depth = from.depth + 1;
+            file.changed_s = file.changed_s.filter(|_| from.changed_s.is_some());
         }
         Ok(found)
     }
@@ -180,6 +227,11 @@ impl<'a> Reader<'a> {
                 return Err(file.error(line, message).help(COPY_RUNNING));
             }
         }
+        self.sources.unfollowed.extend(file.unfollowed.clone());
+        // ZooKeeper writes a new file of members with each change of them.
+        let changed_s = file.changed_s.filter(|_| !file.name().contains(".dynamic"));
+        self.changes
+            .extend(changed_s.map(|seconds| (file.path.clone(), seconds)));
         self.opened.push(file.path.clone());
         self.main_file.get_or_insert_with(|| file.name().to_owned());
         self.sources.record(file);
@@ -188,7 +240,14 @@ impl<'a> Reader<'a> {
 
     fn missing(&self, by: &Setting, pattern: &str) -> SpecError {
         let pattern = unknown::replace(pattern, "...");
-        if self.member.files.are_complete() {
+        if self.member.running.is_some() {
+            let host = self.host_name();
+            return by
+                .error(format!(
+                    "the server on {host} was started with `{pattern}`, which is gone"
+                ))
+                .help("restore that file, or pass the servers' files instead");
+        } else if self.member.files.are_complete() {
             let host = self.host_name();
             return by
                 .error(format!("{host} reads `{pattern}`, which was not found"))

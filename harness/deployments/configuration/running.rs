@@ -50,6 +50,15 @@ pub trait Running: Send + Sync {
         None
     }
 
+    /// When its process started, in seconds since 1970.
+    fn started_s(&self) -> Option<u64> {
+        None
+    }
+
+    fn is_paused(&self) -> bool {
+        false
+    }
+
     fn kilobytes_in(&self, _dir: &Path) -> Option<u64> {
         None
     }

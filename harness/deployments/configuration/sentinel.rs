@@ -1,5 +1,6 @@
 //! Redis with Sentinel: one or several `redis.conf` and `sentinel.conf`, with their includes.
 
+mod connection;
 mod copy;
 mod directive;
 mod listed;

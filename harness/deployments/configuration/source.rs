@@ -8,10 +8,15 @@ use std::sync::LazyLock;
 use params::SpecError;
 use regex::Regex;
 
-use super::limits::FILE_BYTES_MAX;
+use super::limits::{FILE_BYTES_MAX, MANIFEST_BYTES_MAX};
 use super::private::Private;
 use super::setting::{Place, Setting};
 use super::template;
+
+const TEMPLATE_WORDS: &[&str] = &[
+    "ctmpl", "epp", "erb", "in", "j2", "jinja", "jinja2", "mustache", "template", "tftpl", "tmpl",
+    "tpl",
+];
 
 /// A text file, without a byte order mark, and with line feeds as its line ends.
 #[derive(Debug, Clone, Default)]
@@ -29,8 +34,20 @@ pub struct Source {
     pub is_stand_in: bool,
     /// The number of includes that led here.
     pub depth: usize,
+    /// When the file of a running server was last changed, in seconds since 1970.
+    pub changed_s: Option<u64>,
+    /// What the script that wrote it had done before, and schism does not follow.
+    pub unfollowed: Option<Unfollowed>,
     /// The place of each line, unless the text is a file of its own.
     origins: Vec<Place>,
+}
+
+/// A part of a script whose effect schism does not model.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unfollowed {
+    pub place: Place,
+    /// Such as "`let`".
+    pub what: String,
 }
 
 /// The user's bytes, which `Debug` does not print.
@@ -45,6 +62,13 @@ impl std::fmt::Debug for SavedBytes {
 
 pub fn path_error(path: &Path, message: impl Into<String>) -> SpecError {
     SpecError::at(&path.to_string_lossy(), "", 0..0, message)
+}
+
+fn bytes_max(path: &Path) -> u64 {
+    match path.extension().and_then(|ending| ending.to_str()) {
+        Some("yaml" | "yml" | "json") => MANIFEST_BYTES_MAX,
+        _ => FILE_BYTES_MAX,
+    }
 }
 
 impl Source {
@@ -63,9 +87,12 @@ impl Source {
 
     /// Refuses what is too large or no text.
     pub fn from_bytes(path: &Path, bytes: &[u8]) -> Result<Source, SpecError> {
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(path_error(path, "the file is larger than 1 MiB")
-                .help("name only the server's configuration files"));
+        if bytes.len() as u64 > bytes_max(path) {
+            let mebibytes = bytes_max(path) >> 20;
+            return Err(
+                path_error(path, format!("the file is larger than {mebibytes} MiB"))
+                    .help("name only the server's configuration files"),
+            );
         }
         let source = Source::decode(path.to_owned(), bytes);
         if source.text.expose().contains(['\0', template::MARK]) {
@@ -83,7 +110,7 @@ impl Source {
         }
         let mut bytes = Vec::new();
         let file = fs::File::open(path).map_err(unreadable)?;
-        file.take(FILE_BYTES_MAX + 1)
+        file.take(bytes_max(path) + 1)
             .read_to_end(&mut bytes)
             .map_err(unreadable)?;
         Source::from_bytes(path, &bytes)
@@ -129,6 +156,13 @@ impl Source {
     pub fn at(self, seen_as: impl Into<PathBuf>) -> Source {
         Source {
             seen_as: Some(seen_as.into()),
+            ..self
+        }
+    }
+
+    pub fn without_time(self) -> Source {
+        Source {
+            changed_s: None,
             ..self
         }
     }
@@ -205,18 +239,27 @@ impl Source {
             .error(&start.unwrap_or_default(), message)
     }
 
-    /// Refuses a Jinja, Helm or ERB template.
+    /// Refuses a template. The tags of Jinja, Helm, ERB and Terraform show one, and so does any placeholder in a
+    /// file that is named like one.
     pub fn check_rendered(&self) -> Result<(), SpecError> {
         static TAG: LazyLock<Regex> = LazyLock::new(|| {
-            Regex::new(r"\{\{.*?\}\}|\{\{-?(\s|$)|\{%[-+]?\s*(if|for|set|end\w+|include|macro|raw)\b|<%.*%>|<%[-=]?(\s|$)").expect("a valid pattern")
+            Regex::new(r"\{\{.*?\}\}|\{\{-?(\s|$)|\{%[-+]?\s*(if|for|set|end\w+|include|macro|raw)\b|<%.*%>|<%[-=]?(\s|$)|%\{~?\s*(if|for|end\w+)\b|\$\{(var|local|each|count)\.\w|@@[A-Za-z_]+@@").expect("a valid pattern")
         });
         // The subject mappings of NATS have functions in the same braces.
         static MAPPING: LazyLock<Regex> =
             LazyLock::new(|| Regex::new(r"^\{\{\s*[A-Za-z]+\s*\(\s*\d").expect("a valid pattern"));
+        static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r"\$\{?[A-Za-z_]|@[A-Za-z_]+@|__[A-Z]\w*__|%[A-Z_]{2,}%|<[A-Z_a-z-]{2,}>")
+                .expect("a valid pattern")
+        });
+        let mut words = self.name().split(['.', '-', '_']).skip(1);
+        let is_named_so = words.any(|word| TEMPLATE_WORDS.contains(&word));
         let has_tag = |line: &str| {
             let code = line.split(" # ").next().unwrap_or_default();
-            TAG.find_iter(code)
-                .any(|tag| !MAPPING.is_match(tag.as_str()))
+            is_named_so && PLACEHOLDER.is_match(code)
+                || TAG
+                    .find_iter(code)
+                    .any(|tag| !MAPPING.is_match(tag.as_str()))
         };
         let Some((line, _)) = self.lines().find(|(_, line)| has_tag(line)) else {
             return Ok(());

@@ -8,7 +8,7 @@ use params::SpecError;
 
 use super::limits::FILES_MAX;
 use super::setting::Setting;
-use super::source::{Source, path_error};
+use super::source::{Source, Unfollowed, path_error};
 
 /// Deep enough for a copy of `/etc` below a directory for each host.
 const DIRECTORY_DEPTH_MAX: usize = 8;
@@ -48,6 +48,8 @@ pub struct Sources {
     certificates: Vec<PathBuf>,
     /// The given directories, and those of the given files.
     roots: Vec<PathBuf>,
+    /// The parts of scripts on which a server's settings may depend.
+    pub unfollowed: Vec<Unfollowed>,
 }
 
 pub fn directory_of(file: &Path) -> PathBuf {

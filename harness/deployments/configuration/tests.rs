@@ -2,6 +2,7 @@
 
 mod canaries;
 mod conditions;
+pub mod grammar;
 mod patches;
 mod safeguards;
 mod warnings;

@@ -23,6 +23,7 @@ use std::sync::LazyLock;
 
 use params::SpecError;
 
+use super::clusters::Membership;
 use super::key_table::KeyTable;
 use super::member::{Configured, Member};
 use super::product::{Collected, Product};
@@ -79,6 +80,28 @@ impl Product for ZooKeeper {
         vocabulary: &Vocabulary,
     ) -> Result<SystemCopy, SpecError> {
         copy::build(members, layout, vocabulary)
+    }
+
+    fn membership(&self, member: &Configured) -> Membership {
+        let mut membership = Membership::default();
+        for setting in member
+            .settings
+            .iter()
+            .filter(|it| it.key.starts_with("server."))
+        {
+            let mut parts = setting.value.expose().split([':', ';', '|']);
+            if let Some((host, Ok(port))) = parts.next().zip(parts.next().map(str::parse)) {
+                // A server may write its own address as a wildcard.
+                if super::hosts::is_wildcard(host) {
+                    membership.listen_on(&member.host, port);
+                } else {
+                    membership.tie_to_address(&member.host, host, port);
+                }
+            }
+        }
+        let client_port = super::setting::value(&member.settings, "clientPort");
+        membership.labels.extend(client_port.map(str::to_owned));
+        membership
     }
 
     fn known_words(&self) -> &'static str {

@@ -14,14 +14,15 @@ permissions:
 
 jobs:
   shard:
-    runs-on: ubuntu-latest
+    # Later images lack conda, from which `schism install` gets some releases.
+    runs-on: ubuntu-24.04
     strategy:
       # A violation in one shard must not cancel the others.
       fail-fast: false
       matrix:
         shard: [@NUMBERS@]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - name: Install schism
         env:
           SCHISM_URL: ${{ vars.SCHISM_URL }}
@@ -47,7 +48,7 @@ jobs:
             [ "$code" = 4 ] || break
           done
           exit "$code"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: shard-${{ matrix.shard }}-${{ github.run_attempt }}
@@ -58,7 +59,7 @@ jobs:
   merge:
     needs: shard
     if: ${{ !cancelled() }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - name: Install schism
         env:
@@ -68,12 +69,12 @@ jobs:
           curl -fsSL --output "$RUNNER_TEMP/schism.tar.gz" "${SCHISM_URL:?set this repository variable to the URL of a schism archive}"
           sudo tar -xzf "$RUNNER_TEMP/schism.tar.gz" -C /usr/local/bin --strip-components=1 --wildcards --no-wildcards-match-slash '*/schism'
       - name: Restore the earlier nights, with which this one is compared
-        uses: actions/cache/restore@v4
+        uses: actions/cache/restore@v6
         with:
           path: results
           key: @CACHE@/${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: @CACHE@/
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: shard-*
           path: shards
@@ -84,12 +85,12 @@ jobs:
           cat results/*/latest/summary.md >> "$GITHUB_STEP_SUMMARY" || true
           schism prune results --keep 14 --all-kinds || true
           exit "$code"
-      - uses: actions/cache/save@v4
+      - uses: actions/cache/save@v6
         if: always()
         with:
           path: results
           key: @CACHE@/${{ github.run_id }}-${{ github.run_attempt }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: night

@@ -212,6 +212,9 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
     if !all.defects(result).is_empty() {
         details.push("your files show this risk".to_owned());
     }
+    if all.risks(result).contains(&Risk::LostWork) {
+        details.push("units of the load were never done".to_owned());
+    }
     if !result.event.aims.is_empty() {
         details.extend(super::effects::details(all, result));
         return details;

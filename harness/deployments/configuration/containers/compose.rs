@@ -1,10 +1,12 @@
 //! Reads the containers of Compose files.
 
+#[cfg(test)]
+mod comparison;
 pub mod stack;
 pub mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use params::SpecError;
 
@@ -20,7 +22,7 @@ use crate::configuration::nested;
 use crate::configuration::nested::Document;
 use crate::configuration::program::Program;
 use crate::configuration::setting::Setting;
-use crate::configuration::source::Source;
+use crate::configuration::source::{Source, path_error};
 use crate::configuration::sources::{Sources, directory_of};
 use crate::configuration::system_copy::{Note, NoteKind};
 use params::error_text;
@@ -60,22 +62,43 @@ fn note_on_override(project: &[&Source]) -> Option<Note> {
     let mut beside = ["override.yml", "override.yaml"]
         .into_iter()
         .map(|ending| only.path.with_extension(ending));
-    let path = beside.find(|path| USUAL_NAMES.contains(&only.name()) && path.is_file())?;
+    let is_usual = only.named && USUAL_NAMES.contains(&only.name());
+    let path = beside.find(|path| is_usual && path.is_file())?;
     let text = format!(
         "{} was not read. If you start the cluster without `-f`, it applies: name it too.",
         path.display()
     );
-    Some(Note::new(NoteKind::Warning, text))
+    Some(Note::new(NoteKind::Unresolved, text))
+}
+
+/// The files that `COMPOSE_FILE` selects in place of the usual ones in this directory, if it is set.
+fn selected_files(dir: &Path, sources: &Sources) -> Result<Option<Vec<Source>>, SpecError> {
+    let variables = Variables::with_values(dir, "");
+    let mut variables = variables.map_err(|why| path_error(dir, error_text(why)))?;
+    let Some(list) = variables.value_or_placeholder("COMPOSE_FILE") else {
+        return Ok(None);
+    };
+    let separator = variables.value_or_placeholder("COMPOSE_PATH_SEPARATOR");
+    let names = list.split(separator.as_deref().unwrap_or(":"));
+    names
+        .map(|name| sources.read_file(&dir.join(name)))
+        .collect::<Result<_, _>>()
+        .map(Some)
 }
 
 /// The files of each project, in the order in which they override each other.
-fn projects(files: &[Source]) -> Result<Vec<Vec<&Source>>, SpecError> {
+fn projects(files: &[Source], sources: &Sources) -> Result<Vec<Vec<Source>>, SpecError> {
     let all = Vec::from_iter(files.iter().filter(|file| is_compose_file(file)));
     let mut chosen = Vec::from_iter(all.iter().copied().filter(|file| file.named));
     if chosen.is_empty() {
         let depth = |file: &Source| file.path.components().count();
         let top = all.iter().map(|file| depth(file)).min();
         chosen.extend(all.iter().filter(|file| Some(depth(file)) == top));
+        if let Some(first) = chosen.first()
+            && let Some(selected) = selected_files(&directory_of(&first.path), sources)?
+        {
+            return Ok(vec![selected]);
+        }
         let is_usual =
             |file: &&Source| USUAL_NAMES.contains(&&*file.name().replace(".override", ""));
         if chosen.iter().any(is_usual) {
@@ -92,7 +115,9 @@ fn projects(files: &[Source]) -> Result<Vec<Vec<&Source>>, SpecError> {
     }
     // A project in each of several directories is usually one for each host.
     let projects = chosen.chunk_by(|one, next| one.path.parent() == next.path.parent());
-    Ok(projects.map(<[_]>::to_vec).collect())
+    Ok(projects
+        .map(|files| files.iter().copied().cloned().collect())
+        .collect())
 }
 
 /// The servers of the Compose files among these, if there are any.
@@ -102,7 +127,8 @@ pub fn members(
     notes: &mut Vec<Note>,
 ) -> Result<Vec<Member>, SpecError> {
     let mut containers = Vec::new();
-    for project in projects(files)? {
+    for project in projects(files, sources)? {
+        let project = Vec::from_iter(&project);
         notes.extend(note_on_override(&project));
         containers.extend(Project::read(&project, sources)?.containers(sources)?);
     }
@@ -189,7 +215,10 @@ fn host_of(service: &Service<'_>, project: &str, replica: Option<usize>) -> Host
 }
 
 /// The services that Compose starts.
-fn services(documents: &[Document]) -> Result<Vec<Service<'_>>, SpecError> {
+fn services<'a>(
+    documents: &'a [Document],
+    profiles: &[String],
+) -> Result<Vec<Service<'a>>, SpecError> {
     let mut definitions: Vec<(&str, Vec<Item<'_>>)> = Vec::new();
     for (file, document) in documents.iter().enumerate() {
         for (name, node) in document.root.entries_of("services") {
@@ -202,10 +231,12 @@ fn services(documents: &[Document]) -> Result<Vec<Service<'_>>, SpecError> {
     }
     // `!reset` removes a service.
     definitions.retain(|(_, parts)| parts.iter().any(|part| !part.node.entries().is_empty()));
-    // Compose starts a service with a profile only on request.
-    let has_profile = |parts: &[Item<'_>]| parts.iter().any(|part| model::has_profile(part.node));
-    if definitions.iter().any(|(_, parts)| !has_profile(parts)) {
-        definitions.retain(|(_, parts)| !has_profile(parts));
+    // If none starts without a profile, the user must mean those that have one.
+    if definitions
+        .iter()
+        .any(|(_, parts)| model::is_enabled(parts, profiles))
+    {
+        definitions.retain(|(_, parts)| model::is_enabled(parts, profiles));
     }
     let services = definitions
         .iter()
@@ -303,7 +334,7 @@ impl Project {
     ) -> Result<Vec<(Container, BTreeSet<String>)>, SpecError> {
         let documents = std::mem::take(&mut self.documents);
         let mut containers = Vec::new();
-        for service in services(&documents)? {
+        for service in services(&documents, &self.variables.profiles())? {
             let count = service
                 .replicas
                 .map_or(1, |(count, _)| count.min(MEMBERS_MAX + 1));
@@ -394,8 +425,12 @@ impl Project {
         container: &mut Container,
         sources: &mut Sources,
     ) -> Result<(), SpecError> {
+        let mut earlier = Vec::new();
         for env_file in &service.env_files {
             let word = word(documents, env_file.item);
+            if env_file.has_own_format {
+                return Err(word.error("`format` is not supported").help(FLATTEN));
+            }
             let path = self.dir.join(env_file.path);
             if !path.exists() && !env_file.is_required {
                 continue;
@@ -405,11 +440,10 @@ impl Project {
                     .help("create that file, as Compose needs it too")
             })?;
             sources.record(&file);
-            for (name, value) in self
-                .variables
-                .read_env_file(&path)
-                .map_err(|why| word.error(error_text(why)))?
-            {
+            let entries = self.variables.read_env_file_after(&path, &earlier);
+            let entries = entries.map_err(|why| word.error(error_text(why)))?;
+            earlier.extend(entries.clone());
+            for (name, value) in entries {
                 let is_assignment = |(_, line): &(usize, &str)| {
                     line.trim_start_matches("export ").split(['=', ':']).next() == Some(&name)
                 };
@@ -423,9 +457,14 @@ impl Project {
                     .push(Setting::new(name, value).at(file.place(line, line).derived()));
             }
         }
-        container
-            .environment
-            .extend(self.settings(documents, &service.environment));
+        // A name without a value unsets what a file or the image has set.
+        for variable in &service.environment {
+            container
+                .environment
+                .retain(|earlier| earlier.key != variable.name);
+            let own = self.settings(documents, std::slice::from_ref(variable));
+            container.environment.extend(own);
+        }
         Ok(())
     }
 

@@ -73,7 +73,7 @@ macro_rules! bitnami {
 
 /// The first that matches counts.
 const IMAGES: &[Image] = &[
-    bitnami!("etcd", "^$"),
+    bitnami!("etcd", "^ETCD_(CFG_|DISASTER_RECOVERY|START_FROM_SNAPSHOT)"),
     bitnami!("zookeeper", "^ZOO_"),
     bitnami!("redis", "^REDIS_"),
     bitnami!("redis-sentinel", "^REDIS_"),
@@ -117,13 +117,13 @@ const IMAGES: &[Image] = &[
         ..PLAIN
     },
     Image {
-        repository: "valkey/valkey",
+        repository: "valkey/valkey(-bundle)?",
         entrypoint: &[ENTRYPOINT],
         command: &["valkey-server"],
         dir: "/data",
         files: &[(
             ENTRYPOINT,
-            "case $1 in -* | *.conf) exec valkey-server \"$@\" ;; esac\nexec \"$@\"\n",
+            "case $1 in -* | *.conf) set -- valkey-server \"$@\" ;; esac\nexec \"$@\" $VALKEY_EXTRA_FLAGS\n",
         )],
         ..PLAIN
     },
@@ -178,6 +178,10 @@ pub fn program_named_by(image: &str) -> Option<Program> {
         "nats" => Program::Nats,
         _ => return None,
     })
+}
+
+pub fn may_have_server(image: &str) -> bool {
+    program_named_by(image).is_some()
 }
 
 /// The usual command of a server, and how the names of its main file begin and end.

@@ -96,11 +96,26 @@ impl Objects {
             .filter(move |object| object.root.text_of("kind") == Some(kind))
     }
 
-    /// The entries of a ConfigMap or a Secret, if it is among the objects.
-    fn entries(&self, kind: &str, name: Option<&str>) -> Option<Vec<Setting>> {
+    /// The objects that a pod can refer to. One without a namespace gets that of the command which applies it.
+    fn beside<'a>(
+        &'a self,
+        pod: &'a Document,
+        kind: &'a str,
+    ) -> impl Iterator<Item = &'a Document> {
+        let namespace = |object: &'a Document| text_at(&object.root, "metadata.namespace");
+        self.of_kind(kind).filter(move |object| {
+            namespace(object)
+                .zip(namespace(pod))
+                .is_none_or(|(one, other)| one == other)
+        })
+    }
+
+    /// The entries of a ConfigMap or a Secret, if it is among the objects. Of two, the later replaces the earlier.
+    fn entries(&self, pod: &Pod<'_>, kind: &str, name: Option<&str>) -> Option<Vec<Setting>> {
         let object = self
-            .of_kind(kind)
-            .find(|object| text_at(&object.root, "metadata.name") == name)?;
+            .beside(pod.document, kind)
+            .filter(|object| text_at(&object.root, "metadata.name") == name)
+            .last()?;
         let mut entries = Vec::new();
         for key in ["data", "stringData"] {
             for (name, node) in object.root.entries_of(key) {
@@ -172,7 +187,7 @@ impl Objects {
             "statefulset.kubernetes.io/pod-name" => Some(name.as_str()),
             _ => at(node, "metadata.labels")?.text_of(key),
         };
-        for service in self.of_kind("Service") {
+        for service in self.beside(document, "Service") {
             let selector = at(&service.root, "spec.selector").map_or(&[][..], Node::entries);
             if !selector.is_empty()
                 && selector
@@ -241,8 +256,9 @@ impl Objects {
                 .container(pod, node, &volumes)
                 .start(hosts, sources, notes)?;
             if index >= init_containers.len() {
-                let is_unresolved =
-                    |item: &&Node| item.get("optional").is_none() && self.imported(item).is_none();
+                let is_unresolved = |item: &&Node| {
+                    item.get("optional").is_none() && self.imported(pod, item).is_none()
+                };
                 if let Some(item) = node
                     .items_of("envFrom")
                     .iter()
@@ -282,7 +298,7 @@ impl Objects {
                         .text_of("name")
                         .or(reference.text_of("secretName"));
                     let items = reference.items_of("items");
-                    for entry in self.entries(kind, name).unwrap_or_default() {
+                    for entry in self.entries(pod, kind, name).unwrap_or_default() {
                         let item = items
                             .iter()
                             .find(|item| item.text_of("key") == Some(&entry.key));
@@ -356,7 +372,7 @@ impl Objects {
     }
 
     /// The variables of an item of `envFrom`.
-    fn imported(&self, item: &Node) -> Option<Vec<Setting>> {
+    fn imported(&self, pod: &Pod<'_>, item: &Node) -> Option<Vec<Setting>> {
         let from_map = item
             .get("configMapRef")
             .map(|reference| ("ConfigMap", reference));
@@ -364,7 +380,7 @@ impl Objects {
             from_map.or(item.get("secretRef").map(|reference| ("Secret", reference)))?;
         let is_optional = reference.text_of("optional") == Some("true");
         let mut entries = self
-            .entries(kind, reference.text_of("name"))
+            .entries(pod, kind, reference.text_of("name"))
             .or(is_optional.then(Vec::new))?;
         for entry in &mut entries {
             entry
@@ -376,8 +392,11 @@ impl Objects {
 
     fn environment(&self, pod: &Pod<'_>, container: &Node) -> Vec<Setting> {
         let imports = container.items_of("envFrom").iter();
-        let mut variables =
-            Vec::from_iter(imports.filter_map(|item| self.imported(item)).flatten());
+        let mut variables = Vec::from_iter(
+            imports
+                .filter_map(|item| self.imported(pod, item))
+                .flatten(),
+        );
         for item in container.items_of("env") {
             let mut variable = match (item.get("value"), item.get("valueFrom")) {
                 (Some(value), _) => {
@@ -403,7 +422,7 @@ impl Objects {
             };
             let [name, key] =
                 ["name", "key"].map(|part| reference.text_of(part).unwrap_or_default());
-            let entries = self.entries(kind, Some(name)).unwrap_or_default();
+            let entries = self.entries(pod, kind, Some(name)).unwrap_or_default();
             return match setting::last(&entries, key) {
                 Some(entry) => entry.clone(),
                 // The copy replaces a password anyway, and needs to know only which ones are equal.
@@ -436,13 +455,16 @@ pub fn members(
     Objects::read(files)?.members(sources, notes)
 }
 
-/// Kubernetes replaces `$(NAME)` if the container has that variable.
+/// Kubernetes replaces `$(NAME)` if the container has that variable, and `$$` by `$`.
 fn expand(text: &str, variables: &[Setting]) -> String {
     static REFERENCE: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"\$\(([A-Za-z0-9_]+)\)").expect("a valid pattern"));
+        LazyLock::new(|| Regex::new(r"\$\$|\$\(([A-Za-z0-9_]+)\)").expect("a valid pattern"));
     let mut budget = VALUE_BYTES_MAX;
     let replace = |found: &Captures<'_>| {
-        let value = setting::value(variables, &found[1]).unwrap_or(&found[0]);
+        let value = match found.get(1) {
+            Some(name) => setting::value(variables, name.as_str()).unwrap_or(&found[0]),
+            None => "$",
+        };
         // Variables that repeat each other would grow exponentially.
         budget = budget.saturating_sub(value.len());
         if budget == 0 {

@@ -1,10 +1,8 @@
 //! Writes the system that runs each member's settings, with its own paths and certificates.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use params::SpecError;
-use regex::Regex;
 
 use super::super::certificates::CIPHER_SUITE;
 use super::super::definition::Definition;
@@ -39,11 +37,7 @@ pub fn build(
     layout: &Layout,
     vocabulary: &Vocabulary,
 ) -> Result<SystemCopy, SpecError> {
-    let to_install = layout
-        .version
-        .as_deref()
-        .filter(|version| Some(*version) != host_version());
-    let mut definition = Definition::extending("etcd", to_install, vocabulary);
+    let mut definition = Definition::extending("etcd", layout.version.as_deref(), vocabulary);
     definition.merge(BASE);
     definition.note(NoteKind::Assumed, "No member of the copy is a learner, and users need no password: etcd keeps both in its data, not in its settings.");
     let membership = Membership::of(members, layout.servers, &mut definition)?;
@@ -159,28 +153,6 @@ fn add_procedures(definition: &mut Definition, endpoint: &Address) {
         &["files", "etcdctl.sh"],
         format!("exec etcdctl --endpoints {options} \"$@\"\n"),
     );
-}
-
-fn version_in(text: &str) -> Option<String> {
-    static VERSION: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r": ?v?([0-9]+\.[0-9]+\.[0-9]+)").expect("a valid pattern"));
-    Some(VERSION.captures(text)?[1].to_owned())
-}
-
-/// The version of the host's etcd, which needs no `schism install`.
-pub fn host_version() -> Option<&'static str> {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "runs on the controller's host, outside any node"
-    )]
-    static VERSION: LazyLock<Option<String>> = LazyLock::new(|| {
-        let output = std::process::Command::new("etcd")
-            .arg("--version")
-            .output()
-            .ok()?;
-        version_in(&String::from_utf8_lossy(&output.stdout))
-    });
-    VERSION.as_deref()
 }
 
 fn replace_directories(member: &mut Member, definition: &mut Definition) {

@@ -53,6 +53,7 @@ pub fn parse_url(text: &str, setting: &Setting) -> Result<Address, SpecError> {
 pub struct Member {
     pub settings: Vec<Setting>,
     pub image: Option<Private>,
+    pub version: Option<String>,
     /// Whether the input lists every host.
     pub has_known_host: bool,
 }
@@ -62,6 +63,7 @@ impl Member {
         Member {
             settings: member.settings.clone(),
             image: member.image.clone(),
+            version: member.version.clone(),
             has_known_host: member.host.is_known(),
         }
     }

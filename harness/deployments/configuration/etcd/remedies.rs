@@ -8,7 +8,6 @@ use super::super::Risk::{
 };
 use super::super::hosts::Address;
 use super::super::{Change, Defect, Layout, Remedy, Risk};
-use super::copy;
 use super::member::Member;
 
 /// etcd refuses a longer election timeout.
@@ -49,11 +48,11 @@ fn lacks_pre_vote(member: &Member, layout: &Layout) -> bool {
     if member.get("pre-vote").is_some() {
         return !member.is_on("pre-vote");
     }
-    layout
-        .version
-        .as_deref()
-        .or_else(|| copy::host_version())
-        .is_some_and(|version| version.starts_with("3.4."))
+    // The deployment's own version counts, even if the copy must run another.
+    let version = member.version.clone().or(layout.version.clone());
+    version
+        .or_else(|| super::super::host_version::of("etcd"))
+        .is_some_and(|version| version == "3.4" || version.starts_with("3.4."))
 }
 
 pub fn list(members: &[Member], layout: &Layout) -> Vec<Remedy> {

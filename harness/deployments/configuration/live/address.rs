@@ -9,7 +9,7 @@ use crate::configuration::hosts;
 use crate::configuration::member::Host;
 use crate::configuration::source::path_error;
 
-const FORMS: &str = "write ssh://[USER@]HOST[:PORT], docker://PROJECT, k8s://NAMESPACE/statefulset/NAME or k8s://NAMESPACE/LABEL=VALUE";
+const FORMS: &str = "write ssh://[USER@]HOST[:PORT], the same with ssh+sudo://, docker://PROJECT, k8s://NAMESPACE/statefulset/NAME or k8s://NAMESPACE/LABEL=VALUE";
 
 pub enum Address {
     Ssh(SshHost),
@@ -21,6 +21,7 @@ pub enum Address {
 pub struct SshHost {
     address: String,
     login: hosts::Address,
+    uses_sudo: bool,
 }
 
 pub struct Pods {
@@ -35,23 +36,30 @@ pub fn is_address(text: &str) -> bool {
 
 impl Address {
     pub fn parse(text: &str) -> Result<Address, SpecError> {
+        let text = text.split_once('#').map_or(text, |(address, _)| address);
         // No part may be taken for an option of the program that gets it.
         let is_name = |part: &str| {
             !part.is_empty() && !part.starts_with('-') && !part.contains(char::is_whitespace)
         };
         let parsed = match text.split_once("://") {
-            Some(("ssh", _)) => hosts::Address::parse(text)
-                .filter(|login| is_name(&login.host) && login.path.trim_matches('/').is_empty())
-                .filter(|login| {
-                    login
-                        .credentials
-                        .as_deref()
-                        .is_none_or(|user| is_name(user) && !user.contains(':'))
-                })
-                .map(|login| {
-                    let address = text.trim_end_matches('/').to_owned();
-                    Address::Ssh(SshHost { address, login })
-                }),
+            Some((scheme @ ("ssh" | "ssh+sudo"), rest)) => {
+                hosts::Address::parse(&format!("ssh://{rest}"))
+                    .filter(|login| is_name(&login.host) && login.path.trim_matches('/').is_empty())
+                    .filter(|login| {
+                        login
+                            .credentials
+                            .as_deref()
+                            .is_none_or(|user| is_name(user) && !user.contains(':'))
+                    })
+                    .map(|login| {
+                        let address = text.trim_end_matches('/').to_owned();
+                        Address::Ssh(SshHost {
+                            address,
+                            login,
+                            uses_sudo: scheme != "ssh",
+                        })
+                    })
+            }
             Some(("docker", project)) if is_name(project) => {
                 Some(Address::Docker(project.to_owned()))
             }
@@ -101,6 +109,9 @@ impl SshHost {
             prefix.extend(["-l".to_owned(), user.clone()]);
         }
         prefix.extend(["--".to_owned(), login.host.clone()]);
+        if self.uses_sudo {
+            prefix.extend(["sudo", "-n"].map(str::to_owned));
+        }
         Target {
             address: self.address.clone(),
             prefix,
@@ -110,6 +121,7 @@ impl SshHost {
             },
             image: None,
             declared: None,
+            shares_processes: false,
         }
     }
 }

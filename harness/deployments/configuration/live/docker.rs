@@ -144,6 +144,7 @@ fn target_of(container: &Value) -> Target {
         host: host_of(container, name),
         image: Some(image.into()),
         declared: Some(Vec::from_iter(declared)),
+        shares_processes: false,
         address,
     }
 }

@@ -7,12 +7,17 @@ answer() {
     echo
 }
 
+# Whether this host has the programs that the other functions need.
+is_usable() {
+    echo yes | grep yes | head -c 3 | answer usable
+}
+
 # The names and addresses of this host.
 names() {
     { cat /proc/sys/kernel/hostname; hostname -f; grep -B1 '32 host' /proc/net/fib_trie; } 2>/dev/null | answer names
 }
 
-# The command line, environment and directory of each process that may be a server, in this host's own network.
+# The command line, environment, state and directory of each process that may be a server, in this host's own network.
 processes() {
     grep -lE 'etcd|QuorumPeerMain|ZooKeeperServerMain|patroni|redis-se|valkey-se|nats-server|gnatsd' /proc/[0-9]*/cmdline 2>/dev/null |
         while read -r file; do
@@ -23,6 +28,7 @@ processes() {
             printf %s "${dir#/proc/}" | answer process
             answer arguments <"$file"
             head -c 1 "$dir/environ" >/dev/null 2>&1 && answer environment <"$dir/environ"
+            { cat "$dir/stat"; grep '^btime' /proc/stat; } | answer status
             readlink "$dir/cwd" 2>/dev/null | answer directory
         done
 }
@@ -40,6 +46,7 @@ files() {
         [ -f "$file" ] || continue
         if [ -r "$file" ]; then
             printf %s "${file#"$root"}" | answer path
+            stat -L -c %Z "$file" | answer changed
             head -c 1048577 "$file" | answer content
         else
             printf %s "${file#"$root"}" | answer denied

@@ -186,6 +186,7 @@ pub fn targets(
                 prefix: prefix.map(str::to_owned).into(),
                 host: host.clone(),
                 image: Some(container["image"].as_str().unwrap_or_default().into()),
+                shares_processes: pod["spec"]["shareProcessNamespace"] == true,
                 declared: objects
                     .members(&mut Sources::default(), &mut Vec::new())
                     .ok(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use params::SpecError;
 
 use super::session::{Answer, Session, Target, output_of};
+use crate::configuration::containers::may_have_server;
 use crate::configuration::files::{Files, Remote};
 use crate::configuration::hosts;
 use crate::configuration::member::{Host, Member};
@@ -16,26 +17,42 @@ use crate::configuration::setting::{Place, Setting};
 use crate::configuration::source::{Source, path_error};
 use crate::configuration::system_copy::{Note, NoteKind};
 
-const AS_OWNER: &str = "connect as the server's own user or as root";
+const AS_OWNER: &str = "connect as the server's own user or as root, or write ssh+sudo:// if yours may use sudo without a password";
+/// The unit of a process's start time is the same on all usual architectures.
+const TICKS_PER_SECOND: u64 = 100;
 
 struct Process {
     session: Arc<Session>,
     pid: String,
+    /// Its file `stat`, and then the line of `/proc/stat` with the time of the boot.
+    status: String,
+}
+
+impl Process {
+    /// The words that follow the name of its program, which begin with its state.
+    fn status_words(&self) -> Vec<&str> {
+        let rest = self.status.rsplit_once(')').unwrap_or_default().1;
+        rest.split_whitespace().collect()
+    }
 }
 
 impl Remote for Process {
     fn find(&self, pattern: &Path) -> Result<Vec<Source>, SpecError> {
         let shown = |path: &str| PathBuf::from(format!("{}{path}", self.session.address));
         let mut found = Vec::new();
-        let mut path = String::new();
+        let (mut path, mut changed_s) = (String::new(), None);
         for answer in self
             .session
             .call(&["files", &self.pid, &pattern.to_string_lossy()])?
         {
             match &*answer.kind {
                 "path" => path = answer.text(),
+                "changed" => changed_s = answer.text().trim().parse().ok(),
                 "content" => {
-                    found.push(Source::from_bytes(&shown(&path), &answer.bytes)?.at(&path))
+                    let mut file = Source::from_bytes(&shown(&path), &answer.bytes)?.at(&path);
+                    // A file without a time may be as new as any.
+                    file.changed_s = Some(changed_s.unwrap_or(u64::MAX));
+                    found.push(file);
                 }
                 "denied" => {
                     return Err(
@@ -56,6 +73,20 @@ impl Running for Process {
         words.extend(endpoint.tls.iter().flatten().map(String::as_str));
         let reply = self.session.call(&words).ok()?.pop()?.bytes;
         Some(reply).filter(|reply| !reply.is_empty())
+    }
+
+    fn started_s(&self) -> Option<u64> {
+        let words = self.status_words();
+        let number = |word: Option<&&str>| word?.parse::<u64>().ok();
+        // A host that does not tell leaves every file in doubt.
+        let started_s = number(words.get(19)).zip(number(words.last()));
+        Some(started_s.map_or(0, |(ticks, boot_s)| {
+            boot_s + ticks.div_ceil(TICKS_PER_SECOND)
+        }))
+    }
+
+    fn is_paused(&self) -> bool {
+        matches!(self.status_words().first(), Some(&("T" | "t")))
     }
 
     fn kilobytes_in(&self, dir: &Path) -> Option<u64> {
@@ -122,6 +153,24 @@ fn add_names(host: &mut Host, session: &Session) -> Result<(), SpecError> {
 pub fn members(mut target: Target, is_alone: bool) -> Result<(Vec<Member>, Vec<Note>), SpecError> {
     let session = match (Session::open(&target), target.declared.take()) {
         (Ok(session), _) => Arc::new(session),
+        // A container whose image is no server's cannot stop the others, whatever is wrong with it.
+        (Err(error), Some(declared))
+            if declared.is_empty()
+                && !target
+                    .image
+                    .as_ref()
+                    .is_some_and(|image| may_have_server(image.expose())) =>
+        {
+            let text = format!(
+                "{}, which could not be read: {}.",
+                target.address, error.message
+            );
+            let is_remarkable = !is_missing_program(&error.message);
+            return Ok((
+                declared,
+                Vec::from_iter(is_remarkable.then(|| Note::new(NoteKind::LeftOut, text))),
+            ));
+        }
         (Err(error), Some(mut declared)) if is_missing_program(&error.message) => {
             for member in &mut declared {
                 member.host.clone_from(&target.host);
@@ -150,16 +199,7 @@ pub fn members(mut target: Target, is_alone: bool) -> Result<(Vec<Member>, Vec<N
         let Some(member) = member_of(answers, &target, &session, &mut notes) else {
             continue;
         };
-        let values = |settings: &[Setting]| {
-            Vec::from_iter(settings.iter().map(|setting| setting.value.clone()))
-        };
-        let is_fork = |other: &Member| {
-            values(&other.arguments) == values(&member.arguments)
-                && values(&other.environment) == values(&member.environment)
-        };
-        if !members.iter().any(is_fork) {
-            members.push(member);
-        }
+        members.push(member);
     }
     if members.is_empty() && target.image.is_none() {
         return Err(path_error(Path::new(&target.address), "no server of etcd, ZooKeeper, Patroni, Redis or NATS runs on this host")
@@ -168,10 +208,24 @@ pub fn members(mut target: Target, is_alone: bool) -> Result<(Vec<Member>, Vec<N
     Ok((members, notes))
 }
 
+/// Whether one is a fork of the other, or the same process as another container sees it.
+pub fn is_same(one: &Member, other: &Member) -> bool {
+    let values = |settings: &[Setting]| Vec::from_iter(settings.iter().map(|it| it.value.clone()));
+    one.host == other.host
+        && one.files.dir == other.files.dir
+        && values(&one.arguments) == values(&other.arguments)
+        && values(&one.environment) == values(&other.environment)
+}
+
 fn is_missing_program(message: &str) -> bool {
-    ["not found", "no such file", "without a reason"]
-        .iter()
-        .any(|words| message.to_lowercase().contains(words))
+    [
+        "not found",
+        "no such file",
+        "without a reason",
+        "its shell lacks",
+    ]
+    .iter()
+    .any(|words| message.to_lowercase().contains(words))
 }
 
 fn member_of(
@@ -207,6 +261,7 @@ fn member_of(
     let process = Arc::new(Process {
         session: session.clone(),
         pid,
+        status: answer("status")?.text(),
     });
     let mut files = Files::remote(process.clone());
     files.dir = files.absolute(answer("directory")?.text().trim_end());

@@ -29,6 +29,8 @@ pub struct Target {
     pub image: Option<Private>,
     /// The servers according to the container's definition, for an image without a shell.
     pub declared: Option<Vec<Member>>,
+    /// Whether it also sees the processes of other containers.
+    pub shares_processes: bool,
 }
 
 impl Target {
@@ -55,10 +57,11 @@ fn command(words: &[&str]) -> Command {
 }
 
 fn failure(address: &str, program: &str, why: &str) -> SpecError {
+    // Some container runtimes end with a line that has only the exit code.
     let why = why
         .trim()
         .lines()
-        .last()
+        .rfind(|line| !line.starts_with("command terminated with exit code"))
         .unwrap_or("it ended without a reason");
     path_error(Path::new(address), format!("`{program}` failed: {why}"))
         .help(format!("check the address, and that `{program}` reaches it without asking for anything; `--dry-run` prints the commands"))
@@ -126,7 +129,19 @@ impl Session {
             program,
             shell: Mutex::new((child, lines)),
         };
-        session.send(FUNCTIONS)?;
+        // What a login prints may lack a final line feed.
+        session.send(&format!("echo\n{FUNCTIONS}"))?;
+        if !session
+            .call(&["is_usable"])?
+            .iter()
+            .any(|answer| answer.text() == "yes")
+        {
+            return Err(path_error(
+                Path::new(&target.address),
+                "its shell lacks grep, head, od or tr",
+            )
+            .help("pass the servers' files instead"));
+        }
         Ok(session)
     }
 

@@ -1,9 +1,10 @@
-//! Asks a running NATS for its version and its streams.
+//! Asks a running NATS for its version, its peers and its streams.
 
 use serde_json::Value;
 
 use super::server::{self, Server};
 use crate::configuration::NoteKind;
+use crate::configuration::hosts::Address;
 use crate::configuration::reader::Reader;
 use crate::configuration::running::{Endpoint, Running};
 
@@ -48,6 +49,11 @@ pub fn ask(server: &Server, running: &dyn Running, reader: &mut Reader<'_>) {
     };
     if let Some(general) = running.get(&monitor, "/varz") {
         reader.version = general["version"].as_str().map(str::to_owned);
+        let loaded = general["config_load_time"].as_str().unwrap_or_default();
+        if let Ok(time) = chrono::DateTime::parse_from_rfc3339(loaded) {
+            reader.loaded_s = time.timestamp().try_into().ok();
+        }
+        note_peers(&general, running.get(&monitor, "/routez"), reader);
     }
     let Some(jetstream) = running.get(&monitor, "/jsz?accounts=true&streams=true&config=true")
     else {
@@ -60,7 +66,38 @@ pub fn ask(server: &Server, running: &dyn Running, reader: &mut Reader<'_>) {
         .flat_map(|account| list(&account["stream_detail"]));
     let counts = streams.filter_map(|stream| stream["config"]["num_replicas"].as_u64());
     reader.reported.replicas_min = counts.min().map(|count| count as usize);
-    reader.reported.members = jetstream["meta_cluster"]["cluster_size"]
-        .as_u64()
-        .map(|count| count as usize);
+    let size = jetstream["meta_cluster"]["cluster_size"].as_u64();
+    reader.reported.members = reader
+        .reported
+        .members
+        .max(size.map(|count| count as usize));
+}
+
+/// A server's cluster consists of those to which it has a route.
+fn note_peers(general: &Value, routes: Option<Value>, reader: &mut Reader<'_>) {
+    let routes = routes.unwrap_or_default();
+    let peers = routes["routes"].as_array().into_iter().flatten();
+    let ids = peers
+        .map(|route| &route["remote_id"])
+        .chain([&general["server_id"]]);
+    let membership = &mut reader.reported.membership;
+    membership
+        .ties
+        .extend(ids.filter_map(Value::as_str).map(str::to_owned));
+    reader.reported.members = Some(membership.ties.len());
+    // Servers that cannot reach each other at the moment still have the same routes.
+    let cluster = &general["cluster"];
+    let urls = cluster["urls"].as_array().into_iter().flatten();
+    for address in urls.filter_map(|url| Address::parse(url.as_str()?)) {
+        membership.tie_to_address(
+            &reader.member.host,
+            &address.host,
+            address.port.unwrap_or_default(),
+        );
+    }
+    membership.labels.insert(general["port"].to_string());
+    let names = [&cluster["name"], &general["server_name"]].map(Value::as_str);
+    membership
+        .labels
+        .extend(names.into_iter().flatten().map(str::to_owned));
 }

@@ -149,9 +149,9 @@ impl Dcs {
         matches!(self.kind, Some("etcd" | "etcd3"))
     }
 
-    /// etcd stands in for a ZooKeeper whose files were not given, as for any other DCS.
+    /// etcd stands in for any DCS but ZooKeeper.
     fn program(&self) -> Program {
-        if self.kind == Some("zookeeper") && self.store.is_some() {
+        if self.kind == Some("zookeeper") {
             Program::ZooKeeper
         } else {
             Program::Etcd
@@ -287,7 +287,7 @@ impl Dcs {
         let total = self.servers.len();
         if let Some(kind) = self
             .kind
-            .filter(|_| !self.is_etcd() && self.store.is_none())
+            .filter(|_| !self.is_etcd() && self.program() == Program::Etcd)
         {
             definition.note(NoteKind::Limit, format!("etcd stands in for the DCS {kind}, whose own failures and timing are not tested."));
         }

@@ -1,6 +1,9 @@
 //! Tells Patroni's files apart and parses them.
 
 use params::SpecError;
+use regex::Regex;
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use super::super::files::Files;
 use super::super::member::{self, Member};
@@ -285,8 +288,47 @@ pub fn read(reader: &mut Reader<'_>) -> Result<Vec<Setting>, SpecError> {
             settings.extend(nest(nested::parse(&file)?, STORED));
         }
     }
+    leave_out_unknown_sections(&mut settings, reader);
     settings.extend(postgresql_files::read(reader, &settings)?);
     Ok(settings)
+}
+
+/// A section of `postgresql` may override others, as `parameters_primary` does, and may have commands.
+fn leave_out_unknown_sections(settings: &mut Vec<Setting>, reader: &mut Reader<'_>) {
+    const KNOWN: &[&str] = &[
+        "authentication",
+        "basebackup",
+        "bin_name",
+        "callbacks",
+        "create_replica_method",
+        "create_replica_methods",
+        "parameters",
+        "pg_hba",
+        "pg_ident",
+        "pg_rewind",
+        "recovery_conf",
+        "replication",
+        "rewind",
+        "superuser",
+    ];
+    static SECTION: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^(?:dcs\.|bootstrap\.dcs\.)?postgresql\.([^.\[]+)[.\[]")
+            .expect("a valid pattern")
+    });
+    let section_of = |setting: &Setting| Some(SECTION.captures(&setting.key)?[1].to_owned());
+    let mut unknown = BTreeSet::from_iter(settings.iter().filter_map(section_of));
+    // The section of a method that creates replicas is named by the user.
+    unknown.retain(|name| {
+        let is_its_command = |it: &Setting| it.key.ends_with(&format!("postgresql.{name}.command"));
+        let names_it =
+            |it: &Setting| it.key.contains("create_replica_method") && it.value == name.as_str();
+        !KNOWN.contains(&name.as_str())
+            && !settings.iter().any(|it| is_its_command(it) || names_it(it))
+    });
+    settings.retain(|setting| section_of(setting).is_none_or(|name| !unknown.contains(&name)));
+    for name in unknown {
+        reader.note(NoteKind::Unresolved, format!("The copy lacks postgresql.{name}, which schism does not know, and which may override other settings. To test those, move them to `parameters` or `pg_hba` in a copy of the file."));
+    }
 }
 
 /// Refuses a template for `envsubst`. Commands and passwords may contain the same characters.

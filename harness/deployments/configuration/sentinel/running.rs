@@ -1,31 +1,25 @@
 //! Reads a running Redis or sentinel. Its command line is gone, so the server itself must name its file, and
 //! `CONFIG GET` shows what flags and `CONFIG SET` have changed.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
 
 use params::SpecError;
 
 use super::super::fork::VALKEY;
-use super::super::hosts::Address;
-use super::super::member::Configured;
 use super::super::program::Program;
 use super::super::reader::Reader;
-use super::super::running::{Endpoint, Running};
-use super::super::{NoteKind, Setting, Source};
+use super::super::running::Running;
+use super::super::{Change, NoteKind, Setting, Source};
+use super::connection::{Connection, Fields, as_file};
 use super::directive::{Directive, File};
 use super::{parse, words};
 
 /// What `CONFIG GET` reports for a Redis 7.0 without settings.
 const DEFAULTS: &str = include_str!("defaults.txt");
-/// Where the file with the password may be, besides the server's own directory.
-const USUAL_FILES: [&str; 5] = [
-    "*.conf",
-    "/etc/redis*/*.conf",
-    "/etc/redis*.conf",
-    "/usr/local/etc/redis/*.conf",
-    "/opt/bitnami/*/etc/*.conf",
-];
+/// Where Redis 7.2, 7.4 and 8.8, and Valkey 9.1, report something else.
+const LATER_DEFAULTS: &str = include_str!("later_defaults.txt");
+/// `CONFIG GET` also reports these under another name.
+const ALIASES: [&str; 3] = ["lua-time-limit", "primaryauth", "primaryuser"];
 /// The values of these are several words.
 const LISTS: [&str; 7] = [
     "bind",
@@ -37,148 +31,159 @@ const LISTS: [&str; 7] = [
     "shutdown-on-sigterm",
 ];
 
-fn command(words: &[&str]) -> String {
-    let parts = words
-        .iter()
-        .map(|word| format!("${}\r\n{word}\r\n", word.len()));
-    format!("*{}\r\n{}", words.len(), String::from_iter(parts))
-}
-
-/// The bulk strings among the replies to some commands.
-fn strings(mut reply: &[u8]) -> Vec<String> {
-    let mut all = Vec::new();
-    while let Some(end) = reply.windows(2).position(|pair| pair == b"\r\n") {
-        let length = reply[..end]
-            .strip_prefix(b"$")
-            .and_then(|digits| str::from_utf8(digits).ok()?.parse::<usize>().ok());
-        reply = &reply[end + 2..];
-        if let Some((text, rest)) = length.and_then(|length| reply.split_at_checked(length)) {
-            all.push(String::from_utf8_lossy(text).into_owned());
-            reply = rest.get(2..).unwrap_or_default();
-        }
-    }
-    all
-}
-
-struct Connection<'a> {
-    server: &'a dyn Running,
-    endpoint: Endpoint,
-    password: Option<String>,
-}
-
-impl Connection<'_> {
-    fn ask(&self, words: &[&str]) -> Vec<String> {
-        let login = self
-            .password
-            .as_deref()
-            .map(|password| command(&["AUTH", password]));
-        // A sentinel knows no `QUIT`, but every server hangs up after an invalid length.
-        let request = login.unwrap_or_default() + &command(words) + "*1\r\n$-\r\n";
-        strings(
-            &self
-                .server
-                .ask(&self.endpoint, &request)
-                .unwrap_or_default(),
-        )
-    }
-
-    fn info(&self) -> Option<BTreeMap<String, String>> {
-        let text = self.ask(&["INFO", "server"]).pop()?;
-        Some(
-            text.lines()
-                .filter_map(|line| line.split_once(':'))
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .collect(),
-        )
-    }
-}
-
-fn as_file(reader: &Reader<'_>, settings: Vec<Setting>) -> File {
-    let member = Configured::of(reader.member, settings);
-    File::all(&[member]).remove(0)
-}
-
-/// The file of a server that answers nothing without a password or TLS: the only usual one with its port.
-fn likely_file(reader: &mut Reader<'_>, port: u16) -> Option<File> {
-    let mut found = Vec::new();
-    for pattern in USUAL_FILES {
-        for source in reader
-            .member
-            .files
-            .find(pattern, Path::new(""), reader.sources)
-            .unwrap_or_default()
-        {
-            let settings = parse::read(reader, &source).unwrap_or_default();
-            let file = as_file(reader, settings);
-            let is_sentinel = !file.named("sentinel monitor").is_empty();
-            let has_port = file.port() == port || file.value("port").parse() == Ok(port);
-            if has_port
-                && is_sentinel == (reader.member.program == Program::Sentinel)
-                && parse::recognizes(&source)
-            {
-                found.push(file);
-            }
-        }
-    }
-    found.into_iter().next()
-}
+/// A sentinel reports these for each group, under the names of their directives.
+const OF_GROUP: [&str; 3] = [
+    "down-after-milliseconds",
+    "failover-timeout",
+    "parallel-syncs",
+];
 
 pub fn settings(server: &dyn Running, reader: &mut Reader<'_>) -> Result<Vec<Setting>, SpecError> {
     let member = reader.member;
-    let Some(title) = member
-        .arguments
-        .get(1)
-        .and_then(|word| Address::parse(word.value.expose()))
-        .filter(|address| address.port.is_some())
-    else {
-        return Err(member.arguments[0]
-            .error("the title of this process does not name its port")
-            .help("pass the servers' files instead"));
-    };
-    let mut connection = Connection {
-        server,
-        endpoint: Endpoint::new(&title.host, title.port.unwrap_or_default()),
-        password: None,
-    };
-    let mut info = connection.info();
-    if info.is_none() {
-        let file = likely_file(reader, connection.endpoint.port);
-        let value = |name| {
-            file.as_ref()
-                .map(|file| file.value(name))
-                .filter(|value| !value.is_empty())
-        };
-        connection.password = std::env::var("REDISCLI_AUTH")
-            .ok()
-            .or(value("requirepass").map(str::to_owned));
-        if value("port") == Some("0") {
-            connection.endpoint = connection
-                .endpoint
-                .with_tls(value("tls-cert-file"), value("tls-key-file"));
-        }
-        info = connection.info();
-    }
-    let Some(info) = info else {
-        return Err(member.arguments[0]
-            .error(format!("the server on port {} does not answer INFO", connection.endpoint.port))
-            .help("set REDISCLI_AUTH to the password of its user `default`, or pass the servers' files instead"));
+    let Some((connection, info)) = Connection::open(server, reader)? else {
+        reader.is_left_out = true;
+        return Ok(Vec::new());
     };
     let valkey_version = info.get("valkey_version");
     reader.fork = valkey_version.map(|_| &VALKEY);
     reader.version = valkey_version.or(info.get("redis_version")).cloned();
+    // The server rewrites its file, so only its answers can show an edit.
+    reader.loaded_s = None;
+    let membership = &mut reader.reported.membership;
+    membership.listen_on(&member.host, connection.port());
+    let ids = ["run_id", "master_replid"].map(|key| info.get(key).cloned());
+    membership.ties.extend(ids.into_iter().flatten());
     let mut settings = Vec::new();
     if let Some(path) = info.get("config_file").filter(|path| !path.is_empty()) {
         let file = reader.open(&member.arguments[0].with_value(path))?;
         settings = parse::read(reader, &file)?;
     }
-    if member.program == Program::Redis {
-        let renamed = as_file(reader, settings.clone())
-            .value_for("rename-command", "CONFIG")
-            .map(str::to_owned);
-        let reported = connection.ask(&[renamed.as_deref().unwrap_or("CONFIG"), "GET", "*"]);
-        update(&mut settings, &reported, reader)?;
+    if member.program == Program::Sentinel {
+        update_groups(&mut settings, &connection, reader)?;
+        return Ok(settings);
     }
+    if let Some((host, port)) = address_in(&info, "master_host", "master_port") {
+        (reader.reported.membership).tie_to_address(&member.host, host, port);
+    }
+    let file = as_file(reader, settings.clone());
+    let renamed = file.value_for("rename-command", "CONFIG");
+    let reported = connection.ask(&[renamed.unwrap_or("CONFIG"), "GET", "*"]);
+    update(&mut settings, &reported, reader)?;
+    compare_users(&file, &connection.ask(&["ACL", "LIST"]), reader);
     Ok(settings)
+}
+
+fn address_in<'a>(fields: &'a Fields, host: &str, port: &str) -> Option<(&'a str, u16)> {
+    Some((fields.get(host)?, fields.get(port)?.parse().ok()?))
+}
+
+/// The settings of these lines, at the place of the server's command line.
+fn parse_lines(lines: Vec<String>, reader: &mut Reader<'_>) -> Result<Vec<Setting>, SpecError> {
+    let program = &reader.member.arguments[0];
+    let lines = Vec::from_iter(lines.into_iter().map(|line| program.with_value(line)));
+    parse::read(reader, &Source::from_lines(&lines))
+}
+
+/// Gives each group the values that the sentinel reports, and notes the servers that it knows.
+fn update_groups(
+    settings: &mut Vec<Setting>,
+    connection: &Connection<'_>,
+    reader: &mut Reader<'_>,
+) -> Result<(), SpecError> {
+    let groups = connection.ask_for_list(&["SENTINEL", "MASTERS"]);
+    let file = as_file(reader, settings.clone());
+    let monitored = file.named("sentinel monitor");
+    let written = BTreeSet::from_iter(monitored.iter().map(|line| line.arg(0)));
+    if written != BTreeSet::from_iter(groups.iter().map(|group| group["name"].as_str())) {
+        reader.note(NoteKind::Unresolved, "A sentinel does not report the groups that its file has. Restart it, or let its user run SENTINEL MASTERS.");
+    }
+    let mut servers = BTreeSet::new();
+    for group in &groups {
+        let name = group["name"].as_str();
+        let mut known = vec![group.clone()];
+        for kind in ["SLAVES", "SENTINELS"] {
+            known.extend(connection.ask_for_list(&["SENTINEL", kind, name]));
+        }
+        for server in &known {
+            let membership = &mut reader.reported.membership;
+            membership.labels.insert(name.to_owned());
+            membership
+                .ties
+                .extend(server.get("runid").filter(|id| !id.is_empty()).cloned());
+            if let Some((host, port)) = address_in(server, "ip", "port") {
+                membership.tie_to_address(&reader.member.host, host, port);
+                reader.watched_ports.insert(port);
+                servers.insert(
+                    server
+                        .get("runid")
+                        .filter(|id| !id.is_empty())
+                        .cloned()
+                        .unwrap_or(format!("{host}:{port}")),
+                );
+            }
+        }
+        let mut lines = Vec::new();
+        for (key, default) in OF_GROUP.into_iter().zip(["30000", "180000", "1"]) {
+            let written = file.value_for(&format!("sentinel {key}"), name);
+            let reported = group
+                .get(key)
+                .filter(|it| *it != written.unwrap_or(default));
+            lines.extend(
+                reported.map(|value| format!("sentinel {key} {} {value}", words::quote(name))),
+            );
+        }
+        if let Some(line) = monitored.iter().find(|line| line.arg(0) == name)
+            && let Some(quorum) = group.get("quorum").filter(|it| *it != line.arg(3))
+        {
+            let arguments = [name, line.arg(1), line.arg(2), quorum].map(words::quote);
+            lines.push(format!("sentinel monitor {}", arguments.join(" ")));
+        }
+        for running in parse_lines(lines, reader)? {
+            reader.note_changed(&Directive::new(&running).name);
+            Change::set(&running.key, running.value.expose()).apply(settings);
+        }
+    }
+    reader.reported.members = Some(servers.len() + 1);
+    Ok(())
+}
+
+/// A server spells rules in its own way, and has only digests of passwords. So this compares which users exist,
+/// which of them may log in, and which may run every command.
+fn compare_users(file: &File, reported: &[String], reader: &mut Reader<'_>) {
+    let summary = |words: &[&str]| {
+        let last_of = |all: &[&str]| {
+            words[1..]
+                .iter()
+                .rev()
+                .find(|word| all.contains(word))
+                .copied()
+        };
+        let commands = last_of(&["+@all", "allcommands", "-@all", "nocommands"]);
+        let has_all = matches!(commands, Some("+@all" | "allcommands"));
+        let is_limited = words
+            .iter()
+            .any(|word| word.starts_with('-') && *word != "-@all");
+        (
+            last_of(&["on", "off"]) == Some("on"),
+            has_all && !is_limited,
+        )
+    };
+    let mut written = BTreeMap::from([("default", (true, true))]);
+    for user in file.named("user") {
+        let words = Vec::from_iter(user.args.iter().map(String::as_str));
+        written.insert(user.arg(0), summary(&words));
+    }
+    let mut running = BTreeMap::new();
+    for line in reported {
+        if let [_, words @ ..] = &Vec::from_iter(line.split(' '))[..]
+            && let Some(&name) = words.first()
+        {
+            running.insert(name, summary(words));
+        }
+    }
+    if !running.is_empty() && running != written {
+        reader.note(NoteKind::Unresolved, "A server has other users or rules than its files, as after ACL SETUSER. Save them with ACL SAVE or CONFIG REWRITE.");
+    }
 }
 
 /// The directives for a value that `CONFIG GET` reports.
@@ -195,7 +200,7 @@ fn lines_of(name: &str, value: &str) -> Vec<String> {
 }
 
 /// Whether the directives of a file come to the value that the server reports.
-fn amount_to(written: &[Directive], name: &str, reported: &str) -> bool {
+fn amount_to(written: &[&Directive], name: &str, reported: &str) -> bool {
     let plain = |word: &str| {
         words::bytes(word).map_or(word.to_lowercase().replace("slave", "replica"), |bytes| {
             bytes.to_string()
@@ -212,6 +217,26 @@ fn amount_to(written: &[Directive], name: &str, reported: &str) -> bool {
         .eq(reported.split_whitespace().map(plain))
 }
 
+/// The defaults that a setting has had in the releases of Redis, or of Valkey.
+fn defaults_of(name: &str, is_valkey: bool) -> Vec<&'static str> {
+    let values_in = |table: &'static str| {
+        let lines = table
+            .lines()
+            .map(|line| line.split_once(' ').unwrap_or((line, "")));
+        Vec::from_iter(
+            lines
+                .filter(|(key, _)| *key == name)
+                .map(|(_, value)| value),
+        )
+    };
+    let mut defaults = values_in(DEFAULTS);
+    // Redis has kept the defaults of 7.0.
+    if is_valkey || defaults.is_empty() {
+        defaults.extend(values_in(LATER_DEFAULTS));
+    }
+    defaults
+}
+
 fn update(
     settings: &mut Vec<Setting>,
     reported: &[String],
@@ -220,11 +245,7 @@ fn update(
     if reported.is_empty() {
         reader.note_unanswered("its settings");
     }
-    let defaults = BTreeMap::from_iter(
-        DEFAULTS
-            .lines()
-            .map(|line| line.split_once(' ').unwrap_or((line, ""))),
-    );
+    let directives = Vec::from_iter(settings.iter().map(Directive::new));
     let values = BTreeMap::from_iter(
         reported
             .as_chunks()
@@ -235,42 +256,35 @@ fn update(
     let mut unknown = Vec::new();
     for (name, value) in values
         .iter()
-        .filter(|(name, _)| !name.contains("ziplist") && *name != "lua-time-limit")
+        .filter(|(name, _)| !name.contains("ziplist") && !ALIASES.contains(&name.as_str()))
     {
-        let written = Vec::from_iter(
-            settings
-                .iter()
-                .map(Directive::new)
-                .filter(|line| line.name == *name),
-        );
-        match defaults.get(name.as_str()) {
-            _ if !written.is_empty() && amount_to(&written, name, value) => continue,
-            Some(default) if written.is_empty() && default == value => continue,
-            None if written.is_empty() => {
-                unknown.push(name.as_str());
-                continue;
-            }
-            _ => {}
+        let written = Vec::from_iter(directives.iter().filter(|line| line.name == *name));
+        let defaults = defaults_of(name, reader.fork.is_some());
+        let is_a_default = written.is_empty() && defaults.contains(&value.as_str());
+        // Where releases have different defaults, the copy states the value.
+        if is_a_default && defaults.len() == 1
+            || !written.is_empty() && amount_to(&written, name, value)
+        {
+            continue;
+        } else if written.is_empty() && defaults.is_empty() {
+            unknown.push(name.as_str());
+            continue;
         }
         settings.retain(|setting| Directive::new(setting).name != *name);
         if !(name == "replicaof" && value.is_empty()) {
-            let lines = lines_of(name, value)
-                .into_iter()
-                .map(|line| reader.member.arguments[0].with_value(line));
-            settings.extend(parse::read(
-                reader,
-                &Source::from_lines(&Vec::from_iter(lines)),
-            )?);
+            settings.extend(parse_lines(lines_of(name, value), reader)?);
         }
-        if !["dir", "replicaof", "bind", "client-output-buffer-limit"].contains(&name.as_str()) {
+        if !is_a_default
+            && !["dir", "replicaof", "bind", "client-output-buffer-limit"].contains(&name.as_str())
+        {
             reader.note_changed(name);
         }
     }
     if !unknown.is_empty() {
         reader.note(
-            NoteKind::Assumed,
+            NoteKind::Unresolved,
             format!(
-                "These settings, which Redis 7.0 lacks and no file sets, have their defaults: {}.",
+                "A server reports settings whose defaults schism does not know, so a flag may have changed them: {}. Write them in its file.",
                 unknown.join(", ")
             ),
         );

@@ -1,5 +1,9 @@
 //! Evaluates the shell's integer expressions.
 
+use std::sync::LazyLock;
+
+use regex::Regex;
+
 use super::scanner::name_at;
 use super::state::Shell;
 use crate::configuration::limits::DEPTH_MAX;
@@ -18,6 +22,7 @@ impl Shell<'_> {
     pub(super) fn calculate(&mut self, text: &str, place: &Place) -> Option<i64> {
         let text = text.trim();
         let name = name_at(text);
+        let is_postfix = text.ends_with("++") || text.ends_with("--");
         let (assigned, expression) = match text[name.len()..].trim_start() {
             "++" => (true, format!("{name}+1")),
             "--" => (true, format!("{name}-1")),
@@ -27,6 +32,12 @@ impl Shell<'_> {
             }
             _ => (false, text.to_owned()),
         };
+        static ASSIGNS: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r"\+\+|--|(^|[^=!<>])=([^=]|$)|<<=|>>=").expect("a valid pattern")
+        });
+        if ASSIGNS.is_match(&expression) {
+            self.decline("this form of assignment in an arithmetic expression");
+        }
         let mut rest = expression.as_str();
         let value = self
             .expression(&mut rest, 0)
@@ -35,7 +46,8 @@ impl Shell<'_> {
             let text = value.map_or(unknown::mark("$(...)"), |value| value.to_string());
             self.assign(Setting::new(name, text).at(place.clone()));
         }
-        value
+        // `i++` has the value from before, which a start script does not ask for.
+        value.filter(|_| !is_postfix)
     }
 
     /// The levels take turns: a comparison, a sum, a product, an operand, then a comparison in parentheses.

@@ -4,10 +4,12 @@ use std::path::Path;
 
 use params::SpecError;
 
-use super::state::{Invocation, Jump, Scope, Shell, Status, unknown_output};
+use super::scanner::name_at;
+use super::state::{Hidden, Invocation, Jump, Scope, Shell, Status, unknown_output};
 use crate::configuration::program::{Program, is_wrapper};
 use crate::configuration::setting::Setting;
 use crate::configuration::source::Source;
+use crate::configuration::unknown;
 
 const SHELLS: &[&str] = &["sh", "bash", "ash", "dash"];
 /// Where a container looks for a script that is named without a directory.
@@ -18,6 +20,56 @@ const HARMLESS: &[&str] = &[
     "dos2unix", "groupadd", "logger", "ls", "mkdir", "pip", "pip3", "rm", "shopt", "sleep", "sync",
     "sysctl", "trap", "true", "ulimit", "umask", "useradd", "wait", "yum",
 ];
+
+/// These builtins change variables or the meaning of later commands in ways that are not modelled.
+const UNMODELLED: &[&str] = &[
+    "alias",
+    "builtin",
+    "coproc",
+    "enable",
+    "getopts",
+    "let",
+    "mapfile",
+    "popd",
+    "pushd",
+    "readarray",
+    "select",
+    "time",
+];
+/// These options of `shopt` change only which files a pattern matches, or nothing that a script computes.
+const HARMLESS_OPTIONS: &[&str] = &[
+    "-s",
+    "-u",
+    "dotglob",
+    "failglob",
+    "globstar",
+    "inherit_errexit",
+    "nullglob",
+];
+
+/// What is not modelled about a command, if anything.
+fn unmodelled_part(name: &str, arguments: &[&str]) -> Option<String> {
+    let first = arguments.first().copied().unwrap_or_default();
+    let is_modelled = match name {
+        _ if name[name_at(name).len()..].starts_with('[') && name.contains('=') => {
+            return Some("an assignment to an element of an array".to_owned());
+        }
+        _ if UNMODELLED.contains(&name) => return Some(format!("`{name}`")),
+        "break" | "continue" | "shift" => matches!(first, "" | "1"),
+        "cp" | "mv" => !arguments
+            .iter()
+            .any(|it| matches!(*it, "-n" | "-u" | "-t" | "--no-clobber")),
+        "env" => !first.starts_with('-') || first == "--",
+        "eval" => !arguments.iter().any(|text| unknown::is_in(text)),
+        "printf" => first != "-v",
+        "." | "source" => arguments.len() <= 1,
+        "set" => first.is_empty() || first.starts_with(['-', '+']),
+        "shopt" => arguments.iter().all(|it| HARMLESS_OPTIONS.contains(it)),
+        "unset" => arguments.iter().all(|it| *it == "-v" || name_at(it) == *it),
+        _ => true,
+    };
+    (!is_modelled).then(|| format!("this form of `{name}`"))
+}
 
 /// The command that follows the options of a wrapper such as `gosu redis` or `tini --`.
 fn wrapped(words: &[Setting]) -> &[Setting] {
@@ -36,7 +88,7 @@ impl Shell<'_> {
     /// Follows a command line, as a container or a unit starts it.
     pub fn execute(&mut self, words: &[Setting]) -> Result<(), SpecError> {
         self.invoke(words)?;
-        self.jump = None;
+        self.end_jumps(Jump::Exit);
         self.output.clear();
         Ok(())
     }
@@ -45,7 +97,8 @@ impl Shell<'_> {
     pub fn read(&mut self, source: &Source) -> Result<(), SpecError> {
         self.scope.exports_all = !source.is_script();
         self.follow(source.clone(), !source.is_script())?;
-        self.jump = None;
+        self.end_jumps(Jump::Exit);
+        self.report_unfollowed();
         Ok(())
     }
 
@@ -57,11 +110,32 @@ impl Shell<'_> {
         if variables.is_empty() {
             return self.invoke(words);
         }
-        let scope = self.scope.clone();
+        let hide = |variable: &Setting| {
+            let name = &variable.key;
+            let outer = self.scope.variables.get(name).cloned();
+            (name.clone(), (outer, self.scope.exported.contains(name)))
+        };
+        let hidden = variables.iter().map(hide).collect();
         self.export(variables);
         let status = self.invoke(words)?;
-        self.scope = scope;
+        self.restore(hidden);
         Ok(status)
+    }
+
+    /// Gives variables the values again that a command or a function has hidden.
+    fn restore(&mut self, hidden: Hidden) {
+        for (name, (outer, is_exported)) in hidden {
+            self.scope.variables.remove(&name);
+            self.scope.exported.remove(&name);
+            self.assignments
+                .retain(|it| it.key != name || Some(it) == outer.as_ref());
+            self.scope
+                .exported
+                .extend(is_exported.then(|| name.clone()));
+            self.scope
+                .variables
+                .extend(outer.map(|variable| (name, variable)));
+        }
     }
 
     fn invoke(&mut self, words: &[Setting]) -> Result<Status, SpecError> {
@@ -72,11 +146,26 @@ impl Shell<'_> {
         if let Some((body, source)) = self.scope.functions.get(first.value.expose()).cloned() {
             let outer_arguments = std::mem::replace(&mut self.scope.arguments, arguments.to_vec());
             let outer_source = std::mem::replace(&mut self.source, source);
+            let outer_hidden = self.scope.hidden.replace(Hidden::new());
+            let outer_jump = self.possible_jump.take();
+            self.doubts += usize::from(outer_jump.is_some());
             let status = self.stage(&body)?;
+            let status = self.status_after_return(status);
+            self.doubts -= usize::from(outer_jump.is_some());
+            self.possible_jump = self.possible_jump.max(outer_jump);
+            let hidden = std::mem::replace(&mut self.scope.hidden, outer_hidden);
+            self.restore(hidden.unwrap_or_default());
             self.scope.arguments = outer_arguments;
             self.source = outer_source;
-            self.jump.take_if(|jump| *jump == Jump::Return);
             return Ok(status);
+        }
+        let texts = Vec::from_iter(arguments.iter().map(|word| word.value.expose()));
+        if let Some(what) = unmodelled_part(first.value.expose(), &texts) {
+            self.decline(what);
+        } else if self.is_in_doubt() && ["cd", "set", "shift"].contains(&name) {
+            self.decline(format!("`{name}` under a condition"));
+        } else if name == "rm" {
+            self.remove_files(arguments);
         }
         if HARMLESS.contains(&name) {
             return Ok(Some(true));
@@ -102,6 +191,17 @@ impl Shell<'_> {
             return self.subprocess(script, arguments);
         }
         self.record(words)
+    }
+
+    /// Only the certain removal of a file that the script has written is modelled.
+    fn remove_files(&mut self, paths: &[Setting]) {
+        for path in paths.iter().map(|path| path.value.expose()) {
+            let is_gone = !self.is_in_doubt() && self.files.remove(path);
+            let found = self.files.find(path, Path::new(""), self.sources);
+            if !is_gone && self.files.are_complete() && found.is_ok_and(|all| !all.is_empty()) {
+                self.decline("this form of `rm`");
+            }
+        }
     }
 
     fn invoke_wrapped(&mut self, words: &[Setting]) -> Result<Status, SpecError> {
@@ -151,9 +251,12 @@ impl Shell<'_> {
                 } else {
                     Jump::Return
                 });
-                return Ok(Some(texts.first().map(|code| *code == "0")));
+                let code = texts.first().and_then(|code| code.parse::<u8>().ok());
+                return Ok(Some(code.map(|code| code == 0)));
             }
             "cd" => self.files.dir = self.files.absolute(texts.first().unwrap_or(&"/")),
+            "shift" if self.scope.arguments.is_empty() => return Ok(Some(Some(false))),
+            "shift" if unknown::is_in(self.scope.arguments[0].value.expose()) => {}
             "shift" => drop(
                 self.scope
                     .arguments
@@ -161,12 +264,18 @@ impl Shell<'_> {
             ),
             "set" => self.set(arguments),
             name @ ("unset" | "read") => {
-                for variable in texts.into_iter().filter(|text| !text.starts_with('-')) {
+                let reply = (name == "read").then_some("REPLY");
+                for variable in texts
+                    .into_iter()
+                    .filter(|text| !text.starts_with('-'))
+                    .chain(reply)
+                {
                     self.assign(Setting {
                         key: variable.to_owned(),
                         ..unknown_output(first)
                     });
-                    if name == "unset" && self.doubts == 0 {
+                    if name == "unset" && !self.is_in_doubt() {
+                        self.scope.exported.remove(variable);
                         self.scope.variables.remove(variable);
                         self.assignments
                             .retain(|assignment| assignment.key != variable);
@@ -273,12 +382,11 @@ impl Shell<'_> {
             ..Scope::default()
         };
         let outer = std::mem::replace(&mut self.scope, inner);
-        let dir = self.files.dir.clone();
+        let (dir, outer_jump) = (self.files.dir.clone(), self.possible_jump);
         self.export(&environment);
         let status = self.follow(script, false)?;
-        self.scope = outer;
-        self.files.dir = dir;
-        self.jump = None;
+        (self.scope, self.files.dir) = (outer, dir);
+        (self.jump, self.possible_jump) = (None, outer_jump);
         Ok(status)
     }
 
@@ -294,12 +402,15 @@ impl Shell<'_> {
                 }
             }
         }
+        if Program::of(words).is_some() {
+            self.report_unfollowed();
+        }
         self.output.push(unknown_output(&words[0]));
         self.invocations.push(Invocation {
             words: words.to_vec(),
             environment: self.environment(),
             dir: self.files.dir.clone(),
-            is_certain: self.doubts == 0,
+            is_certain: !self.is_in_doubt(),
             is_substituted: false,
         });
         Ok(self.presumes_success.then_some(true))

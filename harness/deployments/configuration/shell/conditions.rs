@@ -3,8 +3,9 @@
 use params::SpecError;
 use regex::Regex;
 
-use super::expand::{ELEMENT, matches_pattern};
+use super::expand::{ELEMENT, GLOB_CHARACTERS, matches_pattern};
 use super::state::{Shell, Status};
+use super::tree::Word;
 use crate::configuration::setting::Setting;
 use crate::configuration::unknown;
 
@@ -23,7 +24,19 @@ pub fn not(status: Status) -> Status {
     status.map(|succeeds| !succeeds)
 }
 
+/// The variable with the groups of the latest regular expression.
+const MATCHES: &str = "BASH_REMATCH";
+/// The characters that quotes make literal in a regular expression.
+const EXPRESSION_CHARACTERS: &str = r"\.*?+[]()|{}^$";
+
 fn compare(left: &str, operator: &str, right: &str) -> Status {
+    // `[[` takes such a number for an octal one, and `[` does not.
+    if [left, right]
+        .iter()
+        .any(|text| text.len() > 1 && text.starts_with('0'))
+    {
+        return None;
+    }
     let [left, right]: [i64; 2] = [left.trim().parse().ok()?, right.trim().parse().ok()?];
     Some(match operator {
         "-eq" => left == right,
@@ -37,6 +50,24 @@ fn compare(left: &str, operator: &str, right: &str) -> Status {
 }
 
 impl Shell<'_> {
+    /// `[[ ... ]]`.
+    pub(super) fn test_with_patterns(&mut self, words: &[Word]) -> Result<Status, SpecError> {
+        let mut expanded = Vec::new();
+        let mut operator = None;
+        for word in words {
+            expanded.push(match operator {
+                Some("=" | "==" | "!=") => self.expand_pattern(word, GLOB_CHARACTERS)?,
+                Some("=~") => self.expand_pattern(word, EXPRESSION_CHARACTERS)?,
+                _ => self.expand_word(word)?,
+            });
+            operator = word.plain();
+        }
+        if words.iter().any(|word| word.plain() == Some("(")) {
+            return Ok(None);
+        }
+        self.test(&expanded, true)
+    }
+
     /// In `[[`, the right side of `=` `is_pattern`.
     pub(super) fn test(
         &mut self,
@@ -59,17 +90,25 @@ impl Shell<'_> {
 
     fn simple_test(&mut self, words: &[Setting], is_pattern: bool) -> Result<Status, SpecError> {
         let texts = Vec::from_iter(words.iter().map(|word| word.value.expose()));
+        if texts.contains(&"=~") {
+            self.assign(Setting::new(MATCHES, unknown::mark("$(...)")));
+        }
         if texts.iter().any(|text| unknown::is_in(text)) || texts.len() > 4 {
             return Ok(None);
         }
-        let is_equal =
-            |left: &str, right: &str| left == right || (is_pattern && matches_pattern(right, left));
+        let is_equal = |left: &str, right: &str| {
+            if is_pattern {
+                matches_pattern(right, left)
+            } else {
+                Some(left == right)
+            }
+        };
         Ok(match texts[..] {
             [] => Some(false),
             [text] | ["-n", text] => Some(!text.is_empty()),
             ["-z", text] => Some(text.is_empty()),
-            [left, "=" | "==", right] => Some(is_equal(left, right)),
-            [left, "!=", right] => Some(!is_equal(left, right)),
+            [left, "=" | "==", right] => is_equal(left, right),
+            [left, "!=", right] => not(is_equal(left, right)),
             [text, "=~", pattern] => self.match_expression(text, pattern, &words[0]),
             ["!", ..] => not(self.simple_test(&words[1..], is_pattern)?),
             [left, operator, right] => compare(left, operator, right),
@@ -93,7 +132,7 @@ impl Shell<'_> {
                 .map(|group| group.map_or("", |group| group.as_str())),
         );
         self.assign(Setting {
-            key: "BASH_REMATCH".to_owned(),
+            key: MATCHES.to_owned(),
             ..word.with_value(groups.join(&ELEMENT.to_string()))
         });
         Some(true)

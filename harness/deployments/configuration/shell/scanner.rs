@@ -216,6 +216,15 @@ impl<'a> Scanner<'a> {
                     let text = self.take_until('`')?;
                     parts.push(Part::Substitution(self.inner(text, line).list()?));
                 }
+                // The escapes of `$'...'` are not modelled, so its value is as unknown as `$?`.
+                Some('$') if !is_quoted && !self.is_lenient && self.eat("'") => {
+                    self.parts(&['\''], true)?;
+                    self.close("'")?;
+                    parts.push(Part::Variable {
+                        name: "?".to_owned(),
+                        operation: Vec::new(),
+                    });
+                }
                 Some('$') => match self.expansion()? {
                     Some(part) => parts.push(part),
                     None => push_char(&mut parts, '$'),

@@ -11,13 +11,15 @@ use crate::configuration::files::Files;
 use crate::configuration::limits::{EXPANDED_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::configuration::member::Host;
 use crate::configuration::setting::{Place, Setting};
-use crate::configuration::source::Source;
+use crate::configuration::source::{Source, Unfollowed};
 use crate::configuration::sources::Sources;
 use crate::configuration::unknown;
 
 /// Whether a command succeeds. `None` if only the operator's host knows.
 pub type Status = Option<bool>;
 
+/// The key of a line of output that no line feed ends.
+pub(super) const OPEN_LINE: &str = "open";
 /// What each command costs of the budget of bytes, which thereby also ends a loop.
 const COMMAND_BYTES: usize = 200;
 
@@ -34,14 +36,17 @@ pub struct Invocation {
     pub is_substituted: bool,
 }
 
-/// Why the following commands are skipped.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// Why the following commands are skipped. A later one skips more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Jump {
-    Break,
     Continue,
+    Break,
     Return,
     Exit,
 }
+
+/// The outer value of each of some variables, and whether that is exported.
+pub type Hidden = BTreeMap<String, (Option<Setting>, bool)>;
 
 /// What a process of the shell has, and a subshell cannot change for its parent.
 #[derive(Clone, Default)]
@@ -51,6 +56,8 @@ pub struct Scope {
     pub exports_all: bool,
     pub arguments: Vec<Setting>,
     pub functions: BTreeMap<String, (Rc<Stage>, Rc<Source>)>,
+    /// Within a function, what its local variables hide.
+    pub hidden: Option<Hidden>,
 }
 
 pub struct Shell<'a> {
@@ -77,6 +84,18 @@ pub struct Shell<'a> {
     pub(super) jump: Option<Jump>,
     /// The number of open conditions whose result is unknown.
     pub(super) doubts: usize,
+    /// The jump that may have been taken under such a condition, so that what it would skip is in doubt too.
+    pub(super) possible_jump: Option<Jump>,
+    /// The first thing whose effect is not modelled. All that follows may differ from the real shell.
+    pub(super) unfollowed: Option<Unfollowed>,
+    /// The place of the current command.
+    pub(super) place: Place,
+    /// Whether the current command is within a command substitution.
+    pub(super) is_capturing: bool,
+    /// That of the latest command substitution.
+    pub(super) substituted_status: Status,
+    /// The files whose last line has no line feed.
+    open_ended: BTreeSet<String>,
     pub(super) depth: usize,
     /// The variable whose value is being expanded, if any.
     pub(super) assigning: String,
@@ -101,6 +120,12 @@ impl<'a> Shell<'a> {
             output: Vec::new(),
             jump: None,
             doubts: 0,
+            possible_jump: None,
+            unfollowed: None,
+            place: Place::default(),
+            is_capturing: false,
+            substituted_status: Some(true),
+            open_ended: BTreeSet::new(),
             depth: 0,
             assigning: String::new(),
             spent_bytes: 0,
@@ -128,8 +153,36 @@ impl<'a> Shell<'a> {
         all
     }
 
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.doubts > 0 || self.possible_jump.is_some()
+    }
+
+    /// Notes something whose effect is not modelled. The stand-ins for images use only what works as they mean it.
+    pub(super) fn decline(&mut self, what: impl Into<String>) {
+        if !self.source.is_stand_in && self.unfollowed.is_none() {
+            self.unfollowed = Some(Unfollowed {
+                place: self.place.clone(),
+                what: what.into(),
+            });
+        }
+    }
+
+    /// Says that a server depends on the script so far.
+    pub(super) fn report_unfollowed(&mut self) {
+        self.sources.unfollowed.extend(self.unfollowed.clone());
+    }
+
+    /// Ends the jumps that go no further than this one. Returns whether there was or may have been one.
+    pub(super) fn end_jumps(&mut self, furthest: Jump) -> bool {
+        let possible = self.possible_jump.take_if(|jump| *jump <= furthest);
+        self.jump
+            .take_if(|jump| *jump <= furthest)
+            .or(possible)
+            .is_some()
+    }
+
     pub(super) fn assign(&mut self, mut variable: Setting) {
-        if self.doubts > 0 {
+        if self.is_in_doubt() {
             variable.value = unknown::mark(unknown::CONDITIONAL).into();
         }
         if self.scope.exports_all {
@@ -161,12 +214,13 @@ impl<'a> Shell<'a> {
             .as_ref()
             .map_or(Path::new(""), |place| &place.file);
         let pattern = unknown::replace(path.value.expose(), "%");
-        let found = self
-            .files
-            .find(&pattern, from, self.sources)?
-            .into_iter()
-            .next();
+        let found = self.files.find(&pattern, from, self.sources)?;
+        if found.len() > 1 && pattern.contains(['*', '?']) {
+            self.decline("a pattern that matches several files");
+        }
+        let found = found.into_iter().next();
         if let Some(file) = &found {
+            self.unfollowed = self.unfollowed.take().or(file.unfollowed.clone());
             self.sources.record(file);
         }
         Ok(found)
@@ -189,7 +243,17 @@ impl<'a> Shell<'a> {
         if path.value.starts_with("/dev/") {
             return Ok(());
         }
-        if self.doubts > 0 {
+        let is_open_ended = lines.last().is_some_and(|line| line.key == OPEN_LINE);
+        let mut inner = lines.iter().rev().skip(1);
+        if inner.any(|line| line.key == OPEN_LINE)
+            || self.open_ended.remove(path.value.expose()) && appends
+        {
+            self.decline("a line that is written in several parts");
+        }
+        if is_open_ended {
+            self.open_ended.insert(path.value.expose().to_owned());
+        }
+        if self.is_in_doubt() {
             lines.push(path.with_value(unknown::mark(unknown::CONDITIONAL)));
         }
         if appends {
@@ -204,8 +268,9 @@ impl<'a> Shell<'a> {
             .map(|line| line.value.expose().len())
             .sum::<usize>()
             / 16;
-        self.files
-            .write(path.value.expose(), Source::from_lines(&lines));
+        let mut file = Source::from_lines(&lines);
+        file.unfollowed.clone_from(&self.unfollowed);
+        self.files.write(path.value.expose(), file);
         Ok(())
     }
 }

@@ -48,10 +48,11 @@ impl Scanner<'_> {
             if self.rest.is_empty() || is_closed || CLOSERS.contains(&self.keyword()) {
                 break;
             }
-            list.push(self.and_or()?);
-            if !self.rest.starts_with(";;") && !self.eat(";") {
-                self.eat("&");
+            let mut commands = self.and_or()?;
+            if !self.rest.starts_with(";;") && !self.eat(";") && self.eat("&") {
+                commands = AndOr::of(Command::Subshell(vec![commands]));
             }
+            list.push(commands);
         }
         self.leave();
         Ok(list)
@@ -139,7 +140,7 @@ impl Scanner<'_> {
         } else if self.eat("(") {
             let list = self.list()?;
             self.close(")")?;
-            Command::Group(list)
+            Command::Subshell(list)
         } else {
             return self.function();
         };
@@ -347,7 +348,11 @@ impl Scanner<'_> {
             self.take(self.rest.find('(').unwrap_or_default() + 1);
             self.list()?;
             self.close(")")?;
-            all.push(Redirection::Elsewhere);
+            all.push(if operator == "<" {
+                Redirection::FromProcess
+            } else {
+                Redirection::Elsewhere
+            });
             return Ok(true);
         }
         let target = self.word()?.ok_or_else(|| self.unexpected())?;

@@ -47,7 +47,7 @@ impl Word {
     pub fn is_declaration(&self) -> bool {
         matches!(
             self.plain(),
-            Some("export" | "readonly" | "declare" | "local")
+            Some("export" | "readonly" | "declare" | "typeset" | "local")
         )
     }
 }
@@ -70,6 +70,8 @@ pub enum Redirection {
         path: Word,
         appends: bool,
     },
+    /// The input comes from another process.
+    FromProcess,
     /// The output goes to another descriptor or process.
     Elsewhere,
 }
@@ -104,6 +106,8 @@ pub enum Command {
         arms: Vec<(Vec<Word>, Vec<AndOr>)>,
     },
     Group(Vec<AndOr>),
+    /// `( ... )`, or a command in the background.
+    Subshell(Vec<AndOr>),
     /// `[[ ... ]]`.
     Test(Vec<Word>),
     Arithmetic(Vec<Part>),

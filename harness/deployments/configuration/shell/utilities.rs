@@ -8,28 +8,59 @@ use params::SpecError;
 use regex::{Captures, Regex};
 
 use super::sed;
-use super::state::{Shell, Status, unknown_output};
+use super::state::{OPEN_LINE, Shell, Status, unknown_output};
 use crate::configuration::limits::MEMBERS_MAX;
 use crate::configuration::setting::Setting;
 use crate::configuration::unknown;
 
-fn unescaped(text: &str) -> String {
-    text.replace(r"\n", "\n").replace(r"\t", "\t")
+/// `None` if it has an escape other than these two.
+fn unescaped(text: &str) -> Option<String> {
+    let is_modelled = text
+        .split('\\')
+        .skip(1)
+        .all(|rest| rest.starts_with(['n', 't']));
+    is_modelled.then(|| text.replace(r"\n", "\n").replace(r"\t", "\t"))
 }
 
-fn echo(arguments: &[&str]) -> String {
+/// Without `-e`, the meaning of a backslash depends on the shell.
+fn echo(arguments: &[&str]) -> Option<String> {
     let is_option = |word: &&&str| matches!(**word, "-e" | "-n" | "-ne" | "-en");
     let (options, words) = arguments.split_at(arguments.iter().take_while(is_option).count());
-    let text = words.join(" ");
-    if options.iter().any(|option| option.contains('e')) {
+    let has = |flag| options.iter().any(|option| option.contains(flag));
+    let text = words.join(" ") + if has('n') { "" } else { "\n" };
+    if has('e') {
         unescaped(&text)
     } else {
-        text
+        (!text.contains('\\') && words.first() != Some(&"-E")).then_some(text)
     }
 }
 
+/// The lines of what a command prints, each at the place of this word.
+fn printed_lines(word: &Setting, text: Option<String>) -> Vec<Setting> {
+    let Some(text) = text else {
+        return vec![unknown_output(word)];
+    };
+    let mut lines = word
+        .with_value(text.strip_suffix('\n').unwrap_or(&text))
+        .lines();
+    if let Some(last) = lines.last_mut().filter(|_| !text.ends_with('\n')) {
+        OPEN_LINE.clone_into(&mut last.key);
+    }
+    lines
+}
+
 fn printf(format: &str, values: &[&str]) -> Option<String> {
-    let format = unescaped(format).replace("%d", "%s");
+    let is_plain = |value: &&str| {
+        value
+            .parse::<i64>()
+            .is_ok_and(|it| it.to_string() == *value)
+    };
+    if format.starts_with('-')
+        || format.contains("%d") && !format.contains("%s") && !values.iter().all(is_plain)
+    {
+        return None;
+    }
+    let format = unescaped(format)?.replace("%d", "%s");
     let parts = Vec::from_iter(format.split("%s"));
     if parts.iter().any(|part| part.contains('%')) {
         return None;
@@ -43,7 +74,7 @@ fn printf(format: &str, values: &[&str]) -> Option<String> {
             text += part;
         }
         if values.len() == 0 || parts.len() == 1 {
-            return Some(text.strip_suffix('\n').unwrap_or(&text).to_owned());
+            return Some(text);
         }
     }
 }
@@ -60,6 +91,9 @@ fn field_of<'a>(name: &str, arguments: &[&str], line: &'a str) -> Option<&'a str
         Some(separator) => line.split(separator.as_str()).collect(),
         None => line.split_whitespace().collect(),
     };
+    if name == "cut" && fields.len() == 1 {
+        return Some(line);
+    }
     let number = form
         .get(2)
         .or(form.get(4))?
@@ -90,11 +124,9 @@ impl Shell<'_> {
         };
         let last = arguments.last().unwrap_or(first);
         let printed = match (first.file_name(), &texts[..]) {
-            ("echo", _) => Some(last.with_value(echo(&texts)).lines()),
-            ("printf", [format, values @ ..]) => {
-                printf(format, values).map(|text| last.with_value(text).lines())
-            }
-            ("cat", _) => Some(self.input_or(&operands)?),
+            ("echo", _) => Some(printed_lines(last, echo(&texts))),
+            ("printf", [format, values @ ..]) => Some(printed_lines(last, printf(format, values))),
+            ("cat", _) if operands.len() == arguments.len() => Some(self.input_or(&operands)?),
             ("head", ["-1" | "-n1"] | ["-n", "1"]) => {
                 Some(self.input.iter().take(1).cloned().collect())
             }
@@ -140,7 +172,11 @@ impl Shell<'_> {
             ("sed", _) => self.sed(arguments)?,
             ("grep", _) => {
                 return self
-                    .grep(&operands, has('E'), has('q') && !has('v') && !has('i'))
+                    .grep(
+                        &operands,
+                        has('E'),
+                        has('q') && !"viwxFPef".chars().any(has),
+                    )
                     .map(Some);
             }
             _ => None,

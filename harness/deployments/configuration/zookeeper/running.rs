@@ -7,7 +7,7 @@ use regex::Regex;
 use super::server::Server;
 use crate::configuration::reader::Reader;
 use crate::configuration::running::{Endpoint, Running};
-use crate::configuration::{Change, NoteKind, Setting, setting};
+use crate::configuration::{Change, Setting, setting};
 
 /// The command `conf` reports these as the file has them.
 const TIMEOUTS: [&str; 3] = ["tickTime", "initLimit", "syncLimit"];
@@ -46,8 +46,14 @@ pub fn update(settings: &mut Vec<Setting>, server: &dyn Running, reader: &mut Re
         .captures(&ask("srvr"))
         .map(|found| found[1].to_owned());
     let reported = ask("conf");
-    if !reported.contains("tickTime=") {
-        reader.note(NoteKind::Assumed, "No zoo.cfg was edited since its server started. With `conf` in 4lw.commands.whitelist, the servers could confirm that.");
+    // With a file of members, the server rewrites zoo.cfg too, so its age says nothing.
+    if reported.contains("tickTime=")
+        && reader
+            .opened
+            .iter()
+            .any(|path| path.to_string_lossy().contains(".dynamic"))
+    {
+        reader.loaded_s = None;
     }
     for (key, value) in reported.lines().filter_map(|line| line.split_once('=')) {
         if TIMEOUTS.contains(&key)

@@ -110,7 +110,7 @@ pub(in crate::run::observed) fn judge(
         sees_only_lease = profile.is_one_lease(&work);
         state.lines.extend(work.into_iter().map(line_of));
         judgement.replaces_log = true;
-    } else if sees_logged_units(&profile, &state.lines) {
+    } else if sees_logged_units(&profile, &units, &state.lines) {
         forget_repeats(&mut state.lines);
         judgement.replaces_log = true;
     }
@@ -170,9 +170,17 @@ fn outcome_of(trial: &TrialRecord, profile: &Profile<'_>, units: &[Vec<Unit<'_>>
 }
 
 /// Whether the units in the lines are the values of items that a store was given for good.
-fn sees_logged_units(profile: &Profile<'_>, lines: &[MatchedLine]) -> bool {
+fn sees_logged_units(
+    profile: &Profile<'_>,
+    units: &[Vec<Unit<'_>>],
+    lines: &[MatchedLine],
+) -> bool {
     let mut by_column: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
-    for effect in profile.effects.iter().filter(|effect| effect.is_addition()) {
+    for (effect, units) in profile.effects.iter().zip(units) {
+        // The account would show no repeat of an item without a name, and a key cannot be repeated.
+        if !effect.is_addition() || units.is_empty() && effect.row.is_none() {
+            continue;
+        }
         let of_row = effect
             .row
             .as_ref()

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ledger::Effect;
 use super::profile::Profile;
-use super::values::natural_order;
+use super::values::{as_time_s, natural_order};
 
 /// A column names units if this share of each replica's values differ, and if they rise as often or are long.
 const DISTINCT_SHARE: f64 = 0.8;
@@ -60,6 +60,15 @@ fn names_of_items<'a>(
     calm_until_ns: i64,
 ) -> Vec<Vec<&'a str>> {
     let mut varying = BTreeSet::from_iter(items.iter().flat_map(|item| item.changed_columns()));
+    // A job that has no other name is known by the second for which it was scheduled.
+    let mut only_times = varying.clone();
+    only_times.retain(|column| {
+        let is_whole_second = |item: &&Effect| {
+            let seconds = item.new_value(column).and_then(as_time_s);
+            seconds.is_some_and(|seconds| seconds.fract() == 0.0)
+        };
+        items.iter().all(is_whole_second) && distinct_values(items, column) > 1
+    });
     varying.retain(|column| {
         let values = BTreeSet::from_iter(items.iter().map(|item| item.new_value(column)));
         // A key cannot repeat, so it would hide a repeat of the others.
@@ -69,6 +78,9 @@ fn names_of_items<'a>(
         };
         values.len() > 1 && !is_key && !items.iter().all(is_incidental)
     });
+    if varying.is_empty() {
+        varying = only_times;
+    }
     let mut names = Vec::from_iter(
         varying
             .iter()

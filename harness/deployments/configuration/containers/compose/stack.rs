@@ -145,13 +145,13 @@ impl ComposeStack {
     ) -> Result<Option<ComposeStack>, SpecError> {
         let mut sources = Sources::read(paths)?;
         let given = sources.given().to_vec();
-        let [files] = &projects(&given)?[..] else {
+        let [files] = &projects(&given, &sources)?[..] else {
             return Ok(None);
         };
-        let mut project = Project::read(files, &mut sources)?;
+        let mut project = Project::read(&Vec::from_iter(files), &mut sources)?;
         let documents = std::mem::take(&mut project.documents);
         let mut all = Vec::new();
-        for service in services(&documents)? {
+        for service in services(&documents, &project.variables.profiles())? {
             all.extend(project.resolve(&documents, &service, &mut sources)?);
         }
         let cluster = Vec::from_iter(all.iter().filter(|it| it.is_of_cluster()));
@@ -174,7 +174,7 @@ impl ComposeStack {
             }
         }
         if stack.cluster_hosts.is_empty() {
-            stack.notes.extend(note_on_override(files));
+            stack.notes.extend(note_on_override(&Vec::from_iter(files)));
         }
         let chosen = choose(&others, &servers, wanted, !stack.stores.is_empty());
         let chosen = chosen.map_err(|(message, help)| files[0].error(0, message).help(help))?;

@@ -28,7 +28,10 @@ END
     optional "sentinel announce-port" "$REDIS_SENTINEL_ANNOUNCE_PORT"
 }
 
-if [ -f "$mounted" ]; then
+persisted=${REDIS_SENTINEL_VOLUME_DIR:-/bitnami/redis-sentinel}/conf/sentinel.conf
+if [ -f "$persisted" ]; then
+    file=$persisted
+elif [ -f "$mounted" ]; then
     file=$mounted
 elif [ ! -f "$file" ]; then
     settings >"$file"

@@ -12,9 +12,11 @@ settings() {
     echo "port ${REDIS_PORT_NUMBER:-6379}"
     echo "dir ${REDIS_DATA_DIR:-/bitnami/redis/data}"
     echo "appendonly ${REDIS_AOF_ENABLED:-yes}"
-    case ${REDIS_RDB_POLICY_DISABLED:-no}$REDIS_RDB_POLICY in no) ;; *) echo 'save ""' ;; esac
+    # The image's own file has no snapshots, whatever this variable says.
+    : "$REDIS_RDB_POLICY_DISABLED"
+    echo 'save ""'
     for policy in $REDIS_RDB_POLICY; do
-        echo "save ${policy/\#/ }"
+        echo "save ${policy%#*} ${policy#*#}"
     done
     [ -z "$REDIS_PASSWORD" ] || echo "requirepass \"$REDIS_PASSWORD\""
     [ -z "$REDIS_ACLFILE" ] || echo "aclfile $REDIS_ACLFILE"
