@@ -3,7 +3,7 @@
 //! The copy has a placeholder for each, and a hidden script that prints the values when a run starts.
 //! Results never include a hidden file, and `systems::withheld` masks the values in the logs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs::OpenOptions;
 use std::hash::{BuildHasher as _, RandomState};
@@ -33,16 +33,13 @@ pub struct Withheld {
     encrypts: bool,
     /// Every value that was offered, also the harmless ones. A stored copy therefore still finds its
     /// values when a later release knows more words.
-    offered: Vec<Offered>,
+    offered: Vec<Value>,
+    /// The index of each of those, by the stem of its key and its template.
+    indices: BTreeMap<String, BTreeMap<String, usize>>,
+    /// The lowest index at which each template is withheld.
+    first_withheld: BTreeMap<String, usize>,
     /// The keys of the values that are withheld.
     keys: BTreeSet<String>,
-}
-
-#[derive(Clone)]
-struct Offered {
-    stem: String,
-    value: Value,
-    is_withheld: bool,
 }
 
 impl fmt::Debug for Withheld {
@@ -70,6 +67,8 @@ impl Withheld {
             vocabulary,
             encrypts: false,
             offered: Vec::new(),
+            indices: BTreeMap::new(),
+            first_withheld: BTreeMap::new(),
             keys: BTreeSet::new(),
         }
     }
@@ -95,22 +94,16 @@ impl Withheld {
     /// Records a value that the copy stores, and returns its index.
     pub fn offer(&mut self, key: &str, template: String, masked: Vec<String>) -> usize {
         let stem = stem_of(key);
-        let is_same = |old: &Offered| old.stem == stem && old.value.template == template;
-        if let Some(index) = self.offered.iter().position(is_same) {
-            return index;
-        }
-        let number = self.offered.iter().filter(|old| old.stem == stem).count() + 1;
-        let value = Value {
-            placeholder: format!("{PREFIX}{stem}_{number}"),
-            template,
-            masked,
-        };
-        self.offered.push(Offered {
-            stem,
-            value,
-            is_withheld: false,
-        });
-        self.offered.len() - 1
+        let of_stem = self.indices.entry(stem.clone()).or_default();
+        let number = of_stem.len() + 1;
+        *of_stem.entry(template.clone()).or_insert_with(|| {
+            self.offered.push(Value {
+                placeholder: format!("{PREFIX}{stem}_{number}"),
+                template,
+                masked,
+            });
+            self.offered.len() - 1
+        })
     }
 
     /// The placeholder of a value that is not harmless.
@@ -120,14 +113,18 @@ impl Withheld {
             return encryption::encrypt(&template, &masked);
         }
         let index = self.offer(key, template, masked);
-        self.offered[index].is_withheld = true;
-        let own = &self.offered[index].value;
+        let own = &self.offered[index];
+        let first = self
+            .first_withheld
+            .entry(own.template.clone())
+            .or_insert(index);
+        *first = index.min(*first);
         // Equal names share a placeholder, so that a user's name still matches its rules in a replay.
         // Numbers and switches are equal by chance, and an edit of the original may change one.
         let is_name = !self.vocabulary.knows(&own.template);
-        let is_equal = |old: &&Offered| old.is_withheld && old.value.template == own.template;
-        let first = self.offered.iter().find(is_equal).filter(|_| is_name);
-        first.map_or(own, |first| &first.value).placeholder.clone()
+        self.offered[if is_name { *first } else { index }]
+            .placeholder
+            .clone()
     }
 
     /// Whether the copy needs the key `withheld`, and its script.
@@ -156,15 +153,14 @@ impl Withheld {
 
     /// What the hidden script prints. It holds the values themselves.
     pub fn reveal_as_json(&self) -> String {
-        let values = Vec::from_iter(self.offered.iter().map(|offered| &offered.value));
-        serde_json::to_string(&values).expect("strings are valid JSON")
+        serde_json::to_string(&self.offered).expect("strings are valid JSON")
     }
 
     /// The template as a run fills it in.
     pub fn fill(&self, template: &str) -> String {
         let mut filled = template.to_owned();
         // A placeholder may begin with an earlier one.
-        for Offered { value, .. } in self.offered.iter().rev() {
+        for value in self.offered.iter().rev() {
             filled = filled.replace(&value.placeholder, &value.template);
         }
         filled

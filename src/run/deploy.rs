@@ -9,7 +9,9 @@ mod readiness;
 mod startup;
 
 pub use definition::{NodeDefinition, bind_systems_to_cluster};
-pub use diagnostics::{ensure_no_exits, explain_client_start, log_tail, log_tails, quotable};
+pub use diagnostics::{
+    ensure_no_exits, explain_client_start, has_lacked_space, log_tail, log_tails, quotable,
+};
 pub use layout::{
     Layout, cluster_spec, find_node, hello_of, hello_of_each_workload, server_template_vars,
 };

@@ -81,7 +81,17 @@ pub(super) async fn start(
     let clock = Clock::start();
     let started = deploy::start(cell, layout, cluster, exits, &observer, &hello, within);
     let observers = tokio::select! {
-        started = started => started.map_err(&failure)?,
+        started = started => match started {
+            Ok(observers) => observers,
+            Err(_) if deploy::has_lacked_space(cell, layout, cluster).await => {
+                let why = format!(
+                    "the servers found no space on the disk of {}: free some, or pass --results another place",
+                    run.dir.display()
+                );
+                return Err(Abort::Failed("disk", why));
+            }
+            Err(error) => return Err(failure(error)),
+        },
         () = run.until_cancelled() => return Err(Abort::Interrupted),
     };
     let first_start_ns = clock.now();

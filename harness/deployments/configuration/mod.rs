@@ -194,6 +194,7 @@ impl Configuration {
             .copy(&members, &layout, &self.vocabulary_of(&members))?;
         limits::check_members(copy.members.len(), &members[0].settings)?;
         copy.notes.extend(self.note_on_images(&layout));
+        copy.original.versions = self.installable_versions();
         let mut notes = Vec::new();
         for note in self.notes.iter().chain(&copy.notes) {
             if !notes.contains(note) {

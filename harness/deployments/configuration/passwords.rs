@@ -5,6 +5,7 @@
 //! A secret under any other key is withheld like every value that is not harmless; this module matters
 //! for a password that looks harmless, such as `123456`.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use regex::Regex;
@@ -29,7 +30,8 @@ pub fn is_secret(key: &str, value: &str) -> bool {
 /// The passwords of one copy. Equal ones stay equal, and different ones stay different.
 #[derive(Clone, Default)]
 pub struct Passwords {
-    originals: Vec<String>,
+    /// The number of each.
+    originals: BTreeMap<String, usize>,
 }
 
 impl Passwords {
@@ -38,15 +40,9 @@ impl Passwords {
         if password.is_empty() {
             return String::new();
         }
-        let index = self
-            .originals
-            .iter()
-            .take_while(|other| *other != password)
-            .count();
-        if index == self.originals.len() {
-            self.originals.push(password.to_owned());
-        }
-        format!("generated-password-{}", index + 1)
+        let next = self.originals.len() + 1;
+        let number = self.originals.entry(password.to_owned()).or_insert(next);
+        format!("generated-password-{number}")
     }
 
     /// The replacement if the setting is a password, and otherwise its value.

@@ -42,6 +42,9 @@ pub struct SystemCopy {
 pub struct Original {
     /// The built-in system that the copy extends.
     pub product: String,
+    /// The versions that its servers or images have, as `schism install` takes them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub versions: Vec<String>,
     /// For each member, the index of the first one on the same host; empty if each has its own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<usize>,

@@ -5,6 +5,7 @@ mod conditions;
 pub mod grammar;
 mod patches;
 mod safeguards;
+mod understanding;
 mod warnings;
 
 use std::fs;

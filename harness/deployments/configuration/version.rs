@@ -3,7 +3,7 @@
 use systems::software::{split_version, version_param, versions_agree, without_fork};
 
 use super::fork::Fork;
-use super::system_copy::{Layout, Note, NoteKind};
+use super::system_copy::{Layout, Note, NoteKind, Original};
 use super::{Condition, Configuration};
 
 impl Configuration {
@@ -78,25 +78,9 @@ impl Configuration {
         }
     }
 
-    /// The note for a copy whose servers report `version`, if the deployment has another.
-    pub fn note_on_version(&self, version: &str) -> Option<Note> {
-        let mut others = self.named_versions();
-        others.retain(|named| !versions_agree(named, version));
-        // A patch release changes no flag and no default.
-        let series = |named: &str| Vec::from_iter(without_fork(named).split('.').take(2)).join(".");
-        let is_other_series =
-            |named: &&&str| !versions_agree(&series(named), without_fork(version));
-        let (named, kind) = match others.iter().find(is_other_series) {
-            Some(named) => (named, NoteKind::Unmet(Condition::Version)),
-            None => (others.first()?, NoteKind::Warning),
-        };
-        let release = format!("{}@{}", self.product(), self.installable(named));
-        Some(Note::new(
-            kind,
-            format!(
-                "The deployment has version {named}, but the copy ran {version}. To test yours, run `schism install {release}`. If that fails, install the nearest release, and pass it as `--server-version`."
-            ),
-        ))
+    pub(super) fn installable_versions(&self) -> Vec<String> {
+        let versions = self.named_versions().into_iter();
+        versions.map(|version| self.installable(version)).collect()
     }
 
     pub(super) fn note_on_images(&self, layout: &Layout) -> Vec<Note> {
@@ -126,5 +110,29 @@ impl Configuration {
             )
         };
         images.map(note).collect()
+    }
+}
+
+impl Original {
+    /// The note for a copy whose servers report `version`, if the deployment has another.
+    pub fn note_on_version(&self, version: &str) -> Option<Note> {
+        let mut others = Vec::from_iter(self.versions.iter().map(String::as_str));
+        others.retain(|named| !versions_agree(without_fork(named), without_fork(version)));
+        // A patch release changes no flag and no default.
+        let series = |named: &str| Vec::from_iter(without_fork(named).split('.').take(2)).join(".");
+        let is_other_series =
+            |named: &&&str| !versions_agree(&series(named), without_fork(version));
+        let (named, kind) = match others.iter().find(is_other_series) {
+            Some(named) => (named, NoteKind::Unmet(Condition::Version)),
+            None => (others.first()?, NoteKind::Warning),
+        };
+        let release = format!("{}@{named}", self.product);
+        let named = without_fork(named);
+        Some(Note::new(
+            kind,
+            format!(
+                "The deployment has version {named}, but the copy ran {version}. To test yours, run `schism install {release}`. If that fails, install the nearest release, and pass it as `--server-version`."
+            ),
+        ))
     }
 }

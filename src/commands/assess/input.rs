@@ -389,12 +389,8 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     input
         .members
         .extend(server_names(count).drain(input.members.len()..));
-    if let Some(configuration) = subject
-        .configuration
-        .as_ref()
-        .filter(|_| args.server_version.is_none())
-    {
-        input.notes.extend(configuration.note_on_version(&version));
+    if args.server_version.is_none() {
+        input.notes.extend(input.original.note_on_version(&version));
     }
     subject.find_corrections(&mut input.notes);
     input.installed_version = version;

@@ -69,3 +69,18 @@ pub async fn log_tails(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Strin
     }
     words.join("\n")
 }
+
+/// Whether a server has logged that its disk is full. It may have removed what it could not complete, so the
+/// disk need not show that any longer.
+pub async fn has_lacked_space(cell: &Cell, layout: &Layout, cluster: &Cluster) -> bool {
+    const LINES: usize = 200;
+    for node in layout.service_nodes(cluster) {
+        for service in service_names(cell, node.name()) {
+            let tail = node.tail(&super::log_file(&service), LINES).await;
+            if tail.is_ok_and(|tail| tail.to_lowercase().contains("no space left")) {
+                return true;
+            }
+        }
+    }
+    false
+}

@@ -85,7 +85,7 @@ impl<'a> RecoveryCheck<'a> {
             self.await_slow_job().await;
             self.watch_resumed_work().await;
             self.watch_restarted_replicas().await;
-            effects::await_load(self.log).await;
+            effects::await_load(self.cell, self.log).await;
             effects::run_check(self.cell, self.cluster, self.log).await?;
             self.stage = Stage::Proving(self.replicas_to_prove(), self.recent_ns());
         }

@@ -55,7 +55,7 @@ pub(in crate::run::observed) async fn follow_load(
 }
 
 /// Waits until the units that the load has asked for so far are done, or overdue.
-pub(in crate::run::observed) async fn await_load(log: &ObservedLog) {
+pub(in crate::run::observed) async fn await_load(cell: &Cell, log: &ObservedLog) {
     let now_ns = log.now_ns();
     log.state().load.due_until_ns = Some(now_ns);
     let is_all_done = || {
@@ -64,10 +64,10 @@ pub(in crate::run::observed) async fn await_load(log: &ObservedLog) {
             return true;
         }
         let learned = || Profile::new(&state.ledger, &[]).main_work();
-        let work = state
-            .work_label
-            .clone()
+        // The first work that a run has seen need not be that by which it is judged.
+        let work = (cell.system.work_label(&cell.system_params))
             .or_else(learned)
+            .or(state.work_label.clone())
             .unwrap_or_default();
         let done = state.load.done(&state.ledger, &work, &state.lines);
         let missing = BTreeSet::from_iter(
