@@ -52,7 +52,7 @@ fn check(history: &History, _budget: &Budget) -> CheckResult {
         CheckResult::invalid(story.violation(KIND, Subject::client(first.invoke), summary))
     } else if !open.is_empty() {
         CheckResult::unknown(Reason::Coverage(
-            "the check printed an error, or exited with a status above 1".to_owned(),
+            "the command of --check printed an error, or exited with a status above 1: make it exit with 0 or 1".to_owned(),
         ))
     } else if ok.is_empty() {
         return not_applicable("no check was run");

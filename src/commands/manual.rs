@@ -9,7 +9,7 @@ use crate::definitions::suite;
 pub const WAYS_IN: [[&str; 3]; 4] = [
     ["I run a cluster", "schism assess CONFIGURATION", "assess"],
     [
-        "My service runs jobs or elects a leader",
+        "I run a service on one",
         "schism assess STORES --app",
         "applications",
     ],

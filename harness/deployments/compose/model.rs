@@ -179,11 +179,22 @@ impl<'a> Service<'a> {
         for item in parts.all("environment") {
             for variable in variables(item)? {
                 let node = variable.item.node;
-                if node.replaces && matches!(node.value, Value::Null) {
-                    environment.retain(|earlier: &Variable<'_>| earlier.name != variable.name);
-                } else {
+                environment.retain(|earlier: &Variable<'_>| earlier.name != variable.name);
+                if !(node.replaces && matches!(node.value, Value::Null)) {
                     environment.push(variable);
                 }
+            }
+        }
+        // A file that is named again keeps its first place.
+        let mut env_files: Vec<EnvFile<'_>> = Vec::new();
+        for file in parts.items("env_file").map(env_file) {
+            let file = file?;
+            match env_files
+                .iter_mut()
+                .find(|earlier| earlier.path == file.path)
+            {
+                Some(earlier) => *earlier = file,
+                None => env_files.push(file),
             }
         }
         let temporary_dirs = parts.items("tmpfs").filter_map(|dir| dir.text().ok());
@@ -199,10 +210,7 @@ impl<'a> Service<'a> {
             network: network(&parts),
             depends_on: parts.all("depends_on").flat_map(Item::names).collect(),
             replicas: replicas(&parts)?,
-            env_files: parts
-                .items("env_file")
-                .map(env_file)
-                .collect::<Result<_, _>>()?,
+            env_files,
             environment,
             volumes: parts
                 .items("volumes")
@@ -313,6 +321,10 @@ fn variables(item: Item<'_>) -> Result<Vec<Variable<'_>>, Invalid<'_>> {
                     Some((name, value)) => (name, Some(value)),
                     None => (text, None),
                 };
+                // Which of the two counts depends on the version of Compose.
+                if value.is_none() && variables.iter().any(|it: &Variable<'_>| it.name == name) {
+                    return Err(item.invalid("this list has the variable twice"));
+                }
                 variables.push(Variable { item, name, value });
             }
         }

@@ -202,23 +202,36 @@ impl Variables {
         list.split(',').map(|name| name.trim().to_owned()).collect()
     }
 
-    /// Like [`Variables::read_env_file`], for one that may also refer to the entries of a service's earlier files.
-    pub fn read_env_file_after(
+    /// The entries of a service's environment file. Its references mean the project's variables, else those that
+    /// the service sets `itself`, else the latest entry of this or an `earlier` file.
+    pub fn read_env_file_of_service(
         &mut self,
         path: &Path,
+        itself: &[(String, String)],
         earlier: &[(String, String)],
     ) -> anyhow::Result<Vec<(String, String)>> {
-        let outer = self.from_files.clone();
-        self.from_files = earlier.iter().cloned().chain(outer.clone()).collect();
-        let entries = self.read_env_file(path);
-        self.from_files = outer;
+        let project = self.from_files.clone();
+        self.from_files = itself.iter().cloned().chain(project.clone()).collect();
+        let entries = self.read_entries(path, earlier);
+        self.from_files = project;
         entries
     }
 
     /// The entries of an environment file, which may refer to earlier ones.
     pub fn read_env_file(&mut self, path: &Path) -> anyhow::Result<Vec<(String, String)>> {
+        self.read_entries(path, &[])
+    }
+
+    fn read_entries(
+        &mut self,
+        path: &Path,
+        earlier: &[(String, String)],
+    ) -> anyhow::Result<Vec<(String, String)>> {
         let text = read_text(path).map_err(|error| anyhow!(error.in_words()))?;
         let outer = self.from_files.clone();
+        self.from_files = earlier.iter().cloned().chain(outer.clone()).collect();
+        // Compose ignores a name without a value if no line feed follows it.
+        let unfinished = (!text.ends_with('\n')).then(|| text.lines().count());
         let mut entries = Vec::new();
         let mut lines = (1..).zip(text.lines());
         while let Some((number, line)) = lines.next() {
@@ -228,10 +241,13 @@ impl Variables {
             }
             let line = line.strip_prefix("export ").unwrap_or(line);
             let Some((name, value)) = line.split_once(['=', ':']) else {
-                entries.extend(
-                    self.value_or_placeholder(line)
-                        .map(|value| (line.to_owned(), value)),
-                );
+                let inherits = outer.contains_key(line) || std::env::var_os(line).is_some();
+                if inherits && unfinished != Some(number) {
+                    entries.extend(
+                        self.value_or_placeholder(line)
+                            .map(|value| (line.to_owned(), value)),
+                    );
+                }
                 continue;
             };
             let value = self
@@ -256,7 +272,7 @@ impl Variables {
     ) -> anyhow::Result<String> {
         let mut chars = text.trim_start().chars();
         let Some(quote @ ('"' | '\'')) = chars.next() else {
-            return self.expand(text.split(" #").next().unwrap_or(text).trim());
+            return self.expand(text.trim_start().split(" #").next().unwrap_or(text).trim());
         };
         let mut chars = chars.chain(following.flat_map(|line| "\n".chars().chain(line.chars())));
         let mut value = String::new();

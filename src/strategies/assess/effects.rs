@@ -105,7 +105,7 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
             HeldWrite::Blocked if schedule.pauses() => "its frozen sender blocks the others",
             HeldWrite::Blocked => "no other copy took over within two minutes",
             HeldWrite::WithoutEffect if schedule.pauses() => "refused, or changed nothing",
-            HeldWrite::WithoutEffect | HeldWrite::Accepted => "harmless",
+            HeldWrite::WithoutEffect | HeldWrite::Accepted => "did no harm",
             HeldWrite::Unnamed
             | HeldWrite::OnlyLease
             | HeldWrite::NoTakeover

@@ -212,6 +212,15 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
     if !all.defects(result).is_empty() {
         details.push("your files show this risk".to_owned());
     }
+    let is_harsher = |other: &&EventResult| other.event.refines.as_ref() == Some(&result.event.id);
+    for other in all.events.iter().filter(is_harsher) {
+        if all.risks(result).is_empty() && !all.risks(other).is_empty() {
+            details.push(format!(
+                "but at the worst moment it is a risk: see \"{}\"",
+                other.event.title
+            ));
+        }
+    }
     if all.risks(result).contains(&Risk::LostWork) {
         details.push("units of the load were never done".to_owned());
     }

@@ -426,6 +426,8 @@ impl Project {
         sources: &mut Sources,
     ) -> Result<(), SpecError> {
         let mut earlier = Vec::new();
+        let own = self.settings(documents, &service.environment).into_iter();
+        let itself = Vec::from_iter(own.map(|it| (it.key, it.value.expose().to_owned())));
         for env_file in &service.env_files {
             let word = word(documents, env_file.item);
             if env_file.has_own_format {
@@ -440,7 +442,9 @@ impl Project {
                     .help("create that file, as Compose needs it too")
             })?;
             sources.record(&file);
-            let entries = self.variables.read_env_file_after(&path, &earlier);
+            let entries = self
+                .variables
+                .read_env_file_of_service(&path, &itself, &earlier);
             let entries = entries.map_err(|why| word.error(error_text(why)))?;
             earlier.extend(entries.clone());
             for (name, value) in entries {

@@ -123,6 +123,8 @@ fn configured(dir: &Path) -> Option<Summary> {
     // Compose prints a dollar sign as it would have to be written.
     let text = |value: &Value| Some(value.as_str()?.replace("$$", "$"));
     let variables = service["environment"].as_object().into_iter().flatten();
+    // It makes a variable without a name of an unfinished last line.
+    let variables = variables.filter(|(name, _)| !name.is_empty());
     let variables = variables.filter_map(|(name, value)| Some((name.clone(), text(value)?)));
     let command = service["command"]
         .as_array()
