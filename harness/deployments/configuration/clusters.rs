@@ -8,46 +8,10 @@ use std::path::Path;
 
 use params::SpecError;
 
-use super::hosts;
-use super::member::{Configured, Host};
+use super::member::{Configured, Membership};
 use super::product::Product;
 use super::program::Program;
 use super::source::path_error;
-
-/// What a member knows of its cluster.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Membership {
-    pub ties: BTreeSet<String>,
-    /// The ports and names by which a user may select its cluster.
-    pub labels: BTreeSet<String>,
-}
-
-impl Membership {
-    /// Adds an address as it is seen from `from`. A loopback address means another server on each host.
-    pub fn tie_to_address(&mut self, from: &Host, host: &str, port: u16) {
-        let is_own = hosts::is_loopback(host) || hosts::is_wildcard(host);
-        let host = match from.names.first() {
-            Some(_) if is_own && from.shares_network => "localhost",
-            Some(name) if is_own => name,
-            _ => host,
-        };
-        self.ties
-            .insert(format!("{}:{port}", hosts::canonical(host)));
-    }
-
-    /// Adds a port of the member itself, under each name of its host.
-    pub fn listen_on(&mut self, host: &Host, port: u16) {
-        for name in &host.names {
-            self.tie_to_address(host, name, port);
-        }
-        self.labels.insert(port.to_string());
-    }
-
-    fn absorb(&mut self, other: Membership) {
-        self.ties.extend(other.ties);
-        self.labels.extend(other.labels);
-    }
-}
 
 struct Cluster {
     membership: Membership,

@@ -17,10 +17,9 @@ use std::sync::LazyLock;
 
 use params::SpecError;
 
-use super::clusters::Membership;
 use super::hosts::Address;
 use super::key_table::KeyTable;
-use super::member::{self as given, Configured};
+use super::member::{self as given, Configured, Membership};
 use super::product::{Collected, Product};
 use super::reader::Reader;
 use super::store::{self, Store};

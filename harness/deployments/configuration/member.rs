@@ -1,10 +1,10 @@
 //! What every input becomes: the members of a cluster, each as its server is started.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::clusters::Membership;
 use super::files::Files;
 use super::fork::Fork;
 use super::hosts;
@@ -148,6 +148,41 @@ pub struct Reported {
     /// The lowest replica count among its streams.
     pub replicas_min: Option<usize>,
     pub membership: Membership,
+}
+
+/// What a member knows of its cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Membership {
+    pub ties: BTreeSet<String>,
+    /// The ports and names by which a user may select its cluster.
+    pub labels: BTreeSet<String>,
+}
+
+impl Membership {
+    /// Adds an address as it is seen from `from`. A loopback address means another server on each host.
+    pub fn tie_to_address(&mut self, from: &Host, host: &str, port: u16) {
+        let is_own = hosts::is_loopback(host) || hosts::is_wildcard(host);
+        let host = match from.names.first() {
+            Some(_) if is_own && from.shares_network => "localhost",
+            Some(name) if is_own => name,
+            _ => host,
+        };
+        self.ties
+            .insert(format!("{}:{port}", hosts::canonical(host)));
+    }
+
+    /// Adds a port of the member itself, under each name of its host.
+    pub fn listen_on(&mut self, host: &Host, port: u16) {
+        for name in &host.names {
+            self.tie_to_address(host, name, port);
+        }
+        self.labels.insert(port.to_string());
+    }
+
+    pub fn absorb(&mut self, other: Membership) {
+        self.ties.extend(other.ties);
+        self.labels.extend(other.labels);
+    }
 }
 
 impl Configured {

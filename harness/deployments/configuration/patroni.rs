@@ -22,9 +22,8 @@ use std::sync::LazyLock;
 
 use params::SpecError;
 
-use super::clusters::Membership;
 use super::key_table::KeyTable;
-use super::member::{Configured, Member};
+use super::member::{Configured, Member, Membership};
 use super::product::{Collected, Product};
 use super::program::Program;
 use super::reader::Reader;

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use params::SpecError;
 
-use super::clusters::Membership;
 use super::key_table::{KeyTable, Kind};
-use super::member::{Configured, Member};
+use super::member::{Configured, Member, Membership};
 use super::passwords;
 use super::private::Private;
 use super::program::Program;

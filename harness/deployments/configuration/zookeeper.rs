@@ -23,9 +23,8 @@ use std::sync::LazyLock;
 
 use params::SpecError;
 
-use super::clusters::Membership;
 use super::key_table::KeyTable;
-use super::member::{Configured, Member};
+use super::member::{Configured, Member, Membership};
 use super::product::{Collected, Product};
 use super::reader::Reader;
 use super::store::{self, Store};
