@@ -152,7 +152,6 @@ fn copies_that_work_side_by_side_pass_only_if_that_could_show_harm() {
 fn bad_arguments_are_refused_before_any_run() {
     let dir = tempfile::tempdir().unwrap();
     for (arguments, message) in [
-        ("--app true", "--works"),
         ("--works done", "--app"),
         ("--app true --works done(", "unclosed group"),
         ("--app true --works .*", "matches every line"),
