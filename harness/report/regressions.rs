@@ -365,10 +365,8 @@ fn read_nights(suite: &Path, shown: usize, before: Option<&Night>, read: ReadNig
             }
         }
     }
-    // The merge of a whole suite run is stored beside it under a longer name, and has the same runs.
-    nights.dedup_by(|input, merge| {
-        merge.name.starts_with(&input.name) && merge.planned.started == input.planned.started
-    });
+    // A merge has the start and the runs of its input, and of any other merge of the same shards.
+    nights.dedup_by_key(|night| night.planned.started);
     nights.sort_by(|a, b| (a.planned.started, &a.name).cmp(&(b.planned.started, &b.name)));
     nights
 }

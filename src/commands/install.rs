@@ -117,6 +117,11 @@ pub(super) fn install_or_report(system: &System, installation: &Installation) ->
         output::eprintln(
             "hint: check that the version exists, and that the package manager reaches its registry",
         );
+        if installation.sources.iter().any(|it| it.archive.is_some()) {
+            output::eprintln(
+                "hint: only conda takes a series such as 3.6; a release's archive needs all its numbers",
+            );
+        }
     }
     Err(
         if errors

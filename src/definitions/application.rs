@@ -21,7 +21,7 @@ use privacy::arguments::{Arguments, words_of_command};
 pub const DIRECTORY_LINK: &str = ".program";
 /// The line that follows the output of the load, if that ends.
 pub const LOAD_ENDED: &str = "schism: the load has ended";
-const NAME: &str = "app";
+pub const NAME: &str = "app";
 /// The fewest copies that can take over from each other.
 pub const COPIES: usize = 2;
 /// The extensions of the files that an interpreter runs.

@@ -18,7 +18,7 @@ pub use self::application::{cluster_target, further_stores, replicas};
 pub use self::effects::Fitted;
 pub use self::topology::{SupportingService, Topology, server_names};
 use self::victims::Victim;
-pub use self::writes::{Aim, Hold, Schedule, WORK, WRITES, WriteKind};
+pub use self::writes::{Aim, Hold, Schedule, UNUSED_HARMLESS, WORK, WRITES, WriteKind};
 use super::services::STATUS;
 use super::suite::{CellSpec, FaultEntry, set_param};
 use deployments::functions::missing_required_functions;

@@ -86,11 +86,15 @@ fn isolate(
             error_text(error)
         )
     })?;
-    // Some hosts, such as WSL, have already taken the one listener that a process can have.
-    if let Some(Err(error)) = account.map(Connection::submit) {
-        output::warning(format_args!(
-            "no account shows this program's files: {error}"
-        ));
+    // An assessment gives no tick that depends on the account of files if the host cannot keep one.
+    match account {
+        Some(account) if cluster::seccomp::can_listen() => {
+            account.submit().context("cannot watch its files")?;
+        }
+        Some(_) => output::warning(
+            "this host allows no seccomp listener, so no account shows this program's files",
+        ),
+        None => {}
     }
     Ok(visible.home.unwrap_or_else(|| HOME.into()))
 }

@@ -219,11 +219,27 @@ fn an_idempotency_key_or_the_users_word_settles_a_repeat() {
             "✓ a job outlasts its lease",
         ],
     );
-    assess(
+    let program = ["/usr/bin/python3 biller.py", "--harmless", "/charges,/typo"];
+    let out = assess(dir.path(), options, &program, 0);
+    assert_contains(&out, &["--harmless /typo had no effect"]);
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_copy_that_an_event_makes_exit_is_shown_beside_the_tick() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "biller.py", BILLER);
+    let options = "redis --mock API --event shutdown --app";
+    let out = assess(
         dir.path(),
         options,
-        &["/usr/bin/python3 biller.py", "--harmless", "/charges"],
+        &["/usr/bin/python3 biller.py --key"],
         0,
+    );
+    assert_eq!(
+        out.matches("a copy exited with an error").count(),
+        1,
+        "{out}"
     );
 }
 

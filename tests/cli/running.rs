@@ -130,12 +130,35 @@ fn etcd_has_its_flags_variables_and_current_members() {
     let out = etcd.schism("init other --from ssh://eve@10.77.0.2 ssh://eve@10.77.0.5");
     assert_eq!(out.code, 2);
     assert_contains(&out.stderr, &["10.77.0.5", "no server"]);
+    let out = etcd.schism(&format!("init other --from {HOSTS}#2479"));
+    assert_eq!(out.code, 2);
+    assert_contains(&out.stderr, &["no cluster on these hosts", "2379"]);
     // Another user cannot read the variables, which have the election timeout.
     let out = etcd.schism(&format!(
         "init other --from {}",
         HOSTS.replace("eve", "ada")
     ));
     assert_contains(&(out.stdout + &out.stderr), &["no pass:", "environment"]);
+}
+
+#[test]
+#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+fn two_clusters_on_the_same_hosts_are_listed_and_a_port_selects_one() {
+    let etcd = Original::start("two-etcds");
+    for port in [2379, 2479] {
+        let health = format!("etcdctl --endpoints $ip:{port} endpoint health");
+        etcd.wait_for(&health, "is healthy");
+    }
+    for selector in ["", "#2579"] {
+        let out = etcd.schism(&format!("init copy --from {HOSTS}{selector}"));
+        assert_eq!(out.code, 2);
+        assert_contains(&out.stderr, &["2 separate clusters", "2379", "2479"]);
+    }
+    let out = etcd.schism(&format!("init copy --from {HOSTS}#2479"));
+    assert_eq!(out.code, 0, "{}", out.stderr);
+    let definition = read(etcd.dir.path().join("copy/system.toml"));
+    assert_contains(&definition, &["nodes = 3", "2900"]);
+    assert!(!definition.contains("1700"), "{definition}");
 }
 
 #[test]
@@ -157,6 +180,14 @@ fn sentinel_has_its_flags_and_what_was_set_at_run_time() {
     ];
     assert_contains(&redis.copy(), &settings);
     redis.assert_copy_fails_over(&["min-replicas-to-write 1", "down-after-milliseconds 1700"]);
+
+    let edit = "echo 'sentinel announce-port 7777' >>/var/lib/db/2/sentinel.conf";
+    redis.lab.exec(2, edit);
+    let add_password = format!("redis-cli -a {PASSWORD} acl setuser default '>second'");
+    redis.wait_for(&add_password, "OK");
+    let out = redis.schism(&format!("init changed --from {HOSTS}"));
+    assert_contains(&(out.stdout + &out.stderr), &["no pass:", "ACL SETUSER"]);
+    assert!(!read(redis.dir.path().join("changed/system.toml")).contains("7777"));
 }
 
 #[test]

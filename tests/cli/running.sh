@@ -29,6 +29,13 @@ start_etcd() {
 
 case $1 in
 etcd) start_etcd ;;
+two-etcds)
+    start_etcd
+    start etcd --name "events$id" --data-dir events --election-timeout 2900 \
+        --listen-peer-urls "http://$ip:2480" --initial-advertise-peer-urls "http://$ip:2480" \
+        --listen-client-urls "http://$ip:2479" --advertise-client-urls "http://$ip:2479" \
+        --initial-cluster "$(for_hosts 'events#=http://10.77.0.#:2480')"
+    ;;
 sentinel)
     printf '%s\n' 'protected-mode no' 'requirepass canary-password' 'masterauth canary-password' >redis.conf
     [ "$id" = 2 ] || echo 'replicaof 10.77.0.2 6379' >>redis.conf

@@ -33,23 +33,8 @@ impl Listener {
     /// # Errors
     /// The kernel refuses, as it does if an inherited filter already has a listener.
     pub fn install(selectors: &[Selector], flags: libc::c_ulong) -> io::Result<Listener> {
-        let mut filter = filter_for(selectors);
-        let program = libc::sock_fprog {
-            len: filter.len() as u16,
-            filter: filter.as_mut_ptr(),
-        };
-        let flags = flags
-            | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER
-            | libc::SECCOMP_FILTER_FLAG_TSYNC
-            | libc::SECCOMP_FILTER_FLAG_TSYNC_ESRCH
-            | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
-        let mode = libc::SECCOMP_SET_MODE_FILTER;
-        // SAFETY: the kernel only reads `program` and `filter`, which outlive the call.
-        let fd = unsafe { libc::syscall(libc::SYS_seccomp, mode, flags, &raw const program) };
-        // SAFETY: the call returned a new descriptor.
-        Ok(Listener(unsafe {
-            OwnedFd::from_raw_fd(Errno::result(fd)? as i32)
-        }))
+        let all_threads = libc::SECCOMP_FILTER_FLAG_TSYNC | libc::SECCOMP_FILTER_FLAG_TSYNC_ESRCH;
+        install_on_thread(selectors, flags | all_threads)
     }
 
     /// Waits for the next call.
@@ -86,6 +71,32 @@ impl Listener {
         // SAFETY: this request reads one `seccomp_notif_resp`. It fails if the caller is gone.
         unsafe { libc::ioctl(fd, libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut response) == 0 }
     }
+}
+
+/// Whether a process that this one starts could have a listener. WSL, for one, has taken the only one.
+pub fn can_listen() -> bool {
+    // Without `TSYNC`, the filter ends with its thread.
+    let probe = std::thread::spawn(|| {
+        nix::sys::prctl::set_no_new_privs().is_ok() && install_on_thread(&[], 0).is_ok()
+    });
+    probe.join().unwrap_or(false)
+}
+
+fn install_on_thread(selectors: &[Selector], flags: libc::c_ulong) -> io::Result<Listener> {
+    let mut filter = filter_for(selectors);
+    let program = libc::sock_fprog {
+        len: filter.len() as u16,
+        filter: filter.as_mut_ptr(),
+    };
+    let flags =
+        flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+    let mode = libc::SECCOMP_SET_MODE_FILTER;
+    // SAFETY: the kernel only reads `program` and `filter`, which outlive the call.
+    let fd = unsafe { libc::syscall(libc::SYS_seccomp, mode, flags, &raw const program) };
+    // SAFETY: the call returned a new descriptor.
+    Ok(Listener(unsafe {
+        OwnedFd::from_raw_fd(Errno::result(fd)? as i32)
+    }))
 }
 
 impl AsFd for Listener {
@@ -129,4 +140,19 @@ fn filter_for(selectors: &[Selector]) -> Vec<sock_filter> {
     }
     filter.push(allow);
     filter
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_inherited_listener_prevents_another() {
+        let with_listener = std::thread::spawn(|| {
+            nix::sys::prctl::set_no_new_privs().unwrap();
+            let _listener = install_on_thread(&[], 0);
+            can_listen()
+        });
+        assert!(!with_listener.join().unwrap());
+    }
 }

@@ -13,6 +13,14 @@ use super::product::Product;
 use super::program::Program;
 use super::source::path_error;
 
+/// The ports and names that select a cluster.
+pub enum Wanted {
+    /// The user has written them, so some cluster must have one.
+    Asked(Vec<String>),
+    /// They only choose among several clusters.
+    Likely(Vec<String>),
+}
+
 struct Cluster {
     membership: Membership,
     /// The indices of its members.
@@ -24,7 +32,7 @@ struct Cluster {
 pub fn select(
     product: &dyn Product,
     members: &[Configured],
-    wanted: &[String],
+    wanted: &Wanted,
 ) -> Result<BTreeSet<usize>, SpecError> {
     let mut clusters: Vec<Cluster> = Vec::new();
     let mut selected = BTreeSet::new();
@@ -52,8 +60,10 @@ pub fn select(
             .iter()
             .any(|&it| members[it].program != Program::Redis)
     });
+    let (Wanted::Asked(labels) | Wanted::Likely(labels)) = wanted;
+    let is_asked = matches!(wanted, Wanted::Asked(_)) && !labels.is_empty();
     let is_wanted = |cluster: &&Cluster| {
-        wanted
+        labels
             .iter()
             .any(|it| cluster.membership.labels.contains(it))
     };
@@ -62,10 +72,20 @@ pub fn select(
         &Vec::from_iter(clusters.iter().filter(is_wanted))[..],
     ) {
         ([], _) => {}
+        ([only], []) if is_asked => return Err(unknown_selector(product, only)),
         ([only], _) | (_, &[only]) => selected.extend(&only.members),
         _ => return Err(several(product, members, &clusters)),
     }
     Ok(selected)
+}
+
+fn unknown_selector(product: &dyn Product, cluster: &Cluster) -> SpecError {
+    let labels = Vec::from_iter(cluster.membership.labels.iter().map(String::as_str));
+    let message = "no cluster on these hosts has the port, name or product after `#`";
+    path_error(Path::new(product.name()), message).help(format!(
+        "remove it to copy the only one, which has {}",
+        labels.join(", ")
+    ))
 }
 
 fn several(product: &dyn Product, members: &[Configured], clusters: &[Cluster]) -> SpecError {

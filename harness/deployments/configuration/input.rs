@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use params::SpecError;
 
+use super::clusters::Wanted;
 use super::containers::{compose, manifests};
 use super::data::Data;
 use super::files::Files;
@@ -56,8 +57,7 @@ struct Reading {
     notes: Vec<Note>,
     /// That of the product which is being read.
     data: Data,
-    /// The product, ports and names that select a cluster.
-    wanted: Vec<String>,
+    wanted: Wanted,
 }
 
 /// Returns `None` if the files have no server of a product that can be copied.
@@ -101,9 +101,11 @@ fn without_server(manifest: &Source) -> SpecError {
 pub fn read_running(addresses: &[String]) -> Result<Deployment, SpecError> {
     let mut reading = Reading::new(Sources::default());
     let members = live::members(addresses, &mut reading.notes)?;
-    reading.wanted = live::selectors(addresses);
+    let mut selectors = live::selectors(addresses);
     let mut products = members.iter().map(|member| product_of(member.program));
-    let named = products.find(|product| reading.wanted.iter().any(|it| it == product.name()));
+    let named = products.find(|product| selectors.iter().any(|it| it == product.name()));
+    selectors.retain(|it| named.is_none_or(|product| it != product.name()));
+    reading.wanted = Wanted::Asked(selectors);
     let Some(product) = named.or(first_product(&members)) else {
         return Err(path_error(
             Path::new(&addresses[0]),
@@ -152,7 +154,7 @@ impl Reading {
             sources,
             notes: Vec::new(),
             data: Data::default(),
-            wanted: Vec::new(),
+            wanted: Wanted::Likely(Vec::new()),
         }
     }
 
@@ -212,7 +214,7 @@ impl Reading {
             // Of several stores, the members name theirs by its port.
             let values = all_settings(&members).map(|setting| setting.value.expose());
             let numbers = values.flat_map(|value| value.split(|c: char| !c.is_ascii_digit()));
-            self.wanted = Vec::from_iter(numbers.map(str::to_owned));
+            self.wanted = Wanted::Likely(numbers.map(str::to_owned).collect());
             members.extend(self.read_product(store, input)?);
             self.notes.extend(self.data.notes(false));
         }

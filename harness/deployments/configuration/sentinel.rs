@@ -12,6 +12,7 @@ mod running;
 #[cfg(test)]
 mod tests;
 mod topology;
+mod users;
 mod warnings;
 mod words;
 

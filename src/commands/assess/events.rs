@@ -19,6 +19,9 @@ const ATTACHED_LOSS: &str = "With `--attach`, a lost server or zone is only a ki
     connections. A host that fails is silent, and may take as long to replace as a frozen leader. Assess a copy of the \
     cluster for that.";
 
+const NO_FILE_ACCOUNT: &str = "This host allows no seccomp listener, as under WSL, so a late or repeated write to a file \
+    would not show. Use another host, unless the program's work changes no file.";
+
 /// A longer table takes longer, and is not read.
 const APPLICATION_EVENTS_MAX: usize = 26;
 
@@ -238,6 +241,15 @@ pub async fn plan_events(
                     vec![result.event.id.clone()],
                 ));
             }
+        }
+    }
+    if base.system.reads_accounts() && !cluster::seccomp::can_listen() {
+        let events = results.iter().map(|result| &result.event);
+        let aimed = events.filter(|event| !event.schedules.is_empty());
+        let mut ids = Vec::from_iter(aimed.map(|event| event.id.clone()));
+        ids.retain(|id| suite.cells.iter().any(|cell| cell.id == *id));
+        if !ids.is_empty() {
+            notes.push(unmet(Condition::Faults, NO_FILE_ACCOUNT.to_owned(), ids));
         }
     }
     // An event that cannot be tried at all has no condition.

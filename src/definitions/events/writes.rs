@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub const WORK: &str = "work";
 /// The header parameter with the kinds of write that a run has shown.
 pub const WRITES: &str = "writes";
+/// The header parameter with the names that the user calls harmless, and that no effect of the run had.
+pub const UNUSED_HARMLESS: &str = "unused_harmless";
 
 /// The requests of one form that change something.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

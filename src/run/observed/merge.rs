@@ -21,7 +21,7 @@ use super::line::{Function, GrantEvidence, Operation};
 use super::log::LogState;
 use super::terms::{self, Calm, Terms};
 use crate::base::sharing::logs::LAST_LINE;
-use crate::definitions::events::{WORK, WRITES};
+use crate::definitions::events::{UNUSED_HARMLESS, WORK, WRITES};
 use crate::definitions::suite::{Cell, Expect};
 use crate::run::context::RunContext;
 use crate::run::error::error_in;
@@ -138,6 +138,10 @@ fn judge_effects(
         if !value.is_null() {
             header.params.insert(name.to_owned(), value);
         }
+    }
+    if !judgement.unused_harmless.is_empty() {
+        let names = json!(judgement.unused_harmless);
+        header.params.insert(UNUSED_HARMLESS.to_owned(), names);
     }
     judgement
 }

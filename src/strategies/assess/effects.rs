@@ -8,8 +8,10 @@ use checkers::impact::{ApplicationWork, StaleWrite, Work};
 use history::{EventRef, History, Kind, ValueRef};
 use policy::HeldWrite;
 use report::impact::format_time;
+use report::published::document::Fact;
 
 use super::record::{Assessment, EventResult};
+use super::wording::fact;
 use crate::definitions::events::{Schedule, WriteKind};
 use deployments::configuration::Risk;
 
@@ -115,6 +117,20 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
     }
     let lines = by_text.into_iter();
     Vec::from_iter(lines.map(|(text, names)| format!("{text}: {}", names.join(", "))))
+}
+
+/// The names of `--harmless` that no run has seen, which are probably misspelt.
+pub fn unused_harmless(all: &Assessment) -> Option<Fact> {
+    let mut runs = all.samples().filter(|run| run.has_verdict());
+    let mut names = runs.next()?.observed.unused_harmless.clone();
+    for run in runs {
+        names.retain(|name| run.observed.unused_harmless.contains(name));
+    }
+    let text = format!(
+        "--harmless {} had no effect, because nothing of that name was written. Use the name that a risk shows",
+        names.join(",")
+    );
+    (!names.is_empty()).then(|| fact("warning", text))
 }
 
 fn private_text(event: EventRef<'_>) -> String {

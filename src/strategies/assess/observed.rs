@@ -4,12 +4,13 @@ use checkers::account::WORK_INTERVAL;
 use checkers::impact::ApplicationWork;
 use checkers::suspicions::{Symptom, unready_servers};
 use deployments::configuration::Risk;
-use history::History;
+use history::{EventRef, History, ValueRef};
 use policy::{HeldWrite, SharedWork};
 use serde::{Deserialize, Serialize};
 
 use super::harm::Harm;
-use crate::definitions::events::{WORK, WRITES, WriteKind};
+use crate::definitions::application;
+use crate::definitions::events::{UNUSED_HARMLESS, WORK, WRITES, WriteKind};
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Observed {
@@ -35,6 +36,23 @@ pub struct Observed {
     pub held_write: Option<HeldWrite>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub harm: Vec<Harm>,
+    /// The names of `--harmless` that no effect had.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unused_harmless: Vec<String>,
+    /// Whether a copy exited with an error, or crashed, without a signal from a fault.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed_copy: bool,
+}
+
+/// A shell reports a signal as a status above 128.
+fn is_own_failure(exit: EventRef<'_>) -> bool {
+    let field = |name| exit.value().get(name).and_then(ValueRef::as_str);
+    let how = field("how").unwrap_or_default();
+    let status = how.strip_prefix("exit status ").map(str::parse::<u8>);
+    exit.is_observer()
+        && ["exit", "expected-exit"].contains(&exit.f())
+        && field("service") == Some(application::NAME)
+        && (matches!(status, Some(Ok(1..128))) || history::is_crash_signal(how))
 }
 
 pub fn first_fault_ns(history: &History) -> Option<u64> {
@@ -75,6 +93,8 @@ impl Observed {
             writes: serde_json::from_value(param(WRITES)).unwrap_or_default(),
             held_write: HeldWrite::of(history),
             harm: Harm::all_of(&work),
+            unused_harmless: serde_json::from_value(param(UNUSED_HARMLESS)).unwrap_or_default(),
+            has_failed_copy: history.events().any(is_own_failure),
             work_interval_ms: history.header.param_u64(WORK_INTERVAL),
             shared_work: SharedWork::of(history),
             idle_copy: idle.and_then(|it| match it.subject {

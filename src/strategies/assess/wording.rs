@@ -224,6 +224,9 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
     if all.risks(result).contains(&Risk::LostWork) {
         details.push("units of the load were never done".to_owned());
     }
+    if result.runs.iter().any(|run| run.observed.has_failed_copy) {
+        details.push("a copy exited with an error, and was restarted".to_owned());
+    }
     if !result.event.aims.is_empty() {
         details.extend(super::effects::details(all, result));
         return details;
@@ -432,6 +435,7 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
         };
         facts.extend(why.map(|why| fact(label, format!("{}{write}: {why}", result.event.title))));
     }
+    facts.extend(super::effects::unused_harmless(all));
     let runs = all.events.iter().flat_map(|result| &result.runs);
     let procedures = runs.filter_map(|run| run.refusal.as_ref()?.procedure.as_ref());
     for procedure in BTreeSet::from_iter(procedures) {

@@ -11,8 +11,8 @@ use super::super::reader::Reader;
 use super::super::running::Running;
 use super::super::{Change, NoteKind, Setting, Source};
 use super::connection::{Connection, Fields, as_file};
-use super::directive::{Directive, File};
-use super::{parse, words};
+use super::directive::Directive;
+use super::{parse, users, words};
 
 /// What `CONFIG GET` reports for a Redis 7.0 without settings.
 const DEFAULTS: &str = include_str!("defaults.txt");
@@ -38,6 +38,16 @@ const OF_GROUP: [&str; 3] = [
     "parallel-syncs",
 ];
 
+/// A sentinel reports these about itself. Each has its default.
+const OF_SENTINEL: [(&str, &str); 6] = [
+    ("resolve-hostnames", "no"),
+    ("announce-hostnames", "no"),
+    ("announce-ip", ""),
+    ("announce-port", "0"),
+    ("sentinel-user", ""),
+    ("sentinel-pass", ""),
+];
+
 pub fn settings(server: &dyn Running, reader: &mut Reader<'_>) -> Result<Vec<Setting>, SpecError> {
     let member = reader.member;
     let Some((connection, info)) = Connection::open(server, reader)? else {
@@ -60,6 +70,7 @@ pub fn settings(server: &dyn Running, reader: &mut Reader<'_>) -> Result<Vec<Set
     }
     if member.program == Program::Sentinel {
         update_groups(&mut settings, &connection, reader)?;
+        update_sentinel(&mut settings, &connection, reader)?;
         return Ok(settings);
     }
     if let Some((host, port)) = address_in(&info, "master_host", "master_port") {
@@ -69,7 +80,24 @@ pub fn settings(server: &dyn Running, reader: &mut Reader<'_>) -> Result<Vec<Set
     let renamed = file.value_for("rename-command", "CONFIG");
     let reported = connection.ask(&[renamed.unwrap_or("CONFIG"), "GET", "*"]);
     update(&mut settings, &reported, reader)?;
-    compare_users(&file, &connection.ask(&["ACL", "LIST"]), reader);
+    let acl = file.value_for("rename-command", "ACL").unwrap_or("ACL");
+    let users = connection.ask(&[acl, "LIST"]);
+    // Only a server that has users has this setting, and nobody can change them if the command is disabled.
+    if users.is_empty() && !acl.is_empty() && reported.iter().any(|name| name == "aclfile") {
+        reader.note(NoteKind::Unresolved, "A server does not list its users, which may have changed since it started. Let the user that schism logs in as run ACL LIST.");
+    } else if !users.is_empty() {
+        let password = reported
+            .as_chunks()
+            .0
+            .iter()
+            .find(|[name, _]| name == "requirepass");
+        users::compare(
+            &file,
+            password.map_or("", |[_, value]| value),
+            &users,
+            reader,
+        );
+    }
     Ok(settings)
 }
 
@@ -147,43 +175,31 @@ fn update_groups(
     Ok(())
 }
 
-/// A server spells rules in its own way, and has only digests of passwords. So this compares which users exist,
-/// which of them may log in, and which may run every command.
-fn compare_users(file: &File, reported: &[String], reader: &mut Reader<'_>) {
-    let summary = |words: &[&str]| {
-        let last_of = |all: &[&str]| {
-            words[1..]
-                .iter()
-                .rev()
-                .find(|word| all.contains(word))
-                .copied()
+/// Gives the settings of the sentinel as a whole the values that it reports, as it does since Redis 6.2.
+fn update_sentinel(
+    settings: &mut Vec<Setting>,
+    connection: &Connection<'_>,
+    reader: &mut Reader<'_>,
+) -> Result<(), SpecError> {
+    let reported = connection.ask(&["SENTINEL", "CONFIG", "GET", "*"]);
+    let file = as_file(reader, settings.clone());
+    for [name, value] in reported.as_chunks().0 {
+        let Some((_, default)) = OF_SENTINEL.iter().find(|(known, _)| known == name) else {
+            continue;
         };
-        let commands = last_of(&["+@all", "allcommands", "-@all", "nocommands"]);
-        let has_all = matches!(commands, Some("+@all" | "allcommands"));
-        let is_limited = words
-            .iter()
-            .any(|word| word.starts_with('-') && *word != "-@all");
-        (
-            last_of(&["on", "off"]) == Some("on"),
-            has_all && !is_limited,
-        )
-    };
-    let mut written = BTreeMap::from([("default", (true, true))]);
-    for user in file.named("user") {
-        let words = Vec::from_iter(user.args.iter().map(String::as_str));
-        written.insert(user.arg(0), summary(&words));
-    }
-    let mut running = BTreeMap::new();
-    for line in reported {
-        if let [_, words @ ..] = &Vec::from_iter(line.split(' '))[..]
-            && let Some(&name) = words.first()
-        {
-            running.insert(name, summary(words));
+        let key = format!("sentinel {name}");
+        let written = Some(file.value(&key)).filter(|value| !value.is_empty());
+        if written.unwrap_or(default).eq_ignore_ascii_case(value) {
+            continue;
+        }
+        reader.note_changed(&key);
+        settings.retain(|setting| Directive::new(setting).name != key);
+        if value != default {
+            let line = format!("{key} {}", words::quote(value));
+            settings.extend(parse_lines(vec![line], reader)?);
         }
     }
-    if !running.is_empty() && running != written {
-        reader.note(NoteKind::Unresolved, "A server has other users or rules than its files, as after ACL SETUSER. Save them with ACL SAVE or CONFIG REWRITE.");
-    }
+    Ok(())
 }
 
 /// The directives for a value that `CONFIG GET` reports.

@@ -36,6 +36,7 @@ pub(in crate::run::observed) struct Judgement {
     pub work: Option<String>,
     pub writes: Vec<WriteKind>,
     pub held_write: Option<HeldWrite>,
+    pub unused_harmless: Vec<String>,
     /// Whether the lines of work came from an account, or report what one shows too.
     pub replaces_log: bool,
     /// Whether a repeated unit or a stale write would show.
@@ -77,7 +78,9 @@ pub(in crate::run::observed) fn judge(
     let closed_ns = state.closed_ns.unwrap_or(i64::MAX);
     ledger.effects.retain(|effect| effect.made_ns <= closed_ns);
     let (system, params) = (&cell.system, &cell.system_params);
-    let profile = Profile::new(&ledger, &system.harmless_objects(params));
+    let mut harmless = system.harmless_objects(params);
+    let profile = Profile::new(&ledger, &harmless);
+    harmless.retain(|name| ledger.effects.iter().all(|effect| effect.object != *name));
     let calm_until_ns = faults
         .iter()
         .map(|fault| fault.start)
@@ -89,6 +92,7 @@ pub(in crate::run::observed) fn judge(
         work: (system.work_label(params))
             .or_else(|| Profile::new(&ledger, &[]).main_work())
             .or(state.work_label.clone()),
+        unused_harmless: harmless,
         ..Judgement::default()
     };
     let mut numbers = Numbers::default();
