@@ -3,7 +3,7 @@
 pub mod compose;
 mod container;
 mod dockerfile;
-mod images;
+pub(super) mod images;
 pub mod manifests;
 #[cfg(test)]
 mod tests;

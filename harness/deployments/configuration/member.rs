@@ -148,6 +148,8 @@ pub struct Reported {
     /// The lowest replica count among its streams.
     pub replicas_min: Option<usize>,
     pub membership: Membership,
+    /// The major version of the PostgreSQL that a Patroni runs.
+    pub postgresql_major: Option<u64>,
 }
 
 /// What a member knows of its cluster.

@@ -12,6 +12,7 @@ mod keys;
 mod member_file;
 mod members;
 mod postgresql_files;
+mod postgresql_version;
 mod remedies;
 mod running;
 mod stand_in;

@@ -242,14 +242,14 @@ impl Container {
         let mut files = files.clone();
         files.dir.clone_from(&server.dir);
         let image = self.image.value.expose();
+        let version_of = known.map_or(version_in_tag as fn(&str) -> _, |known| known.version);
         let is_products_tag = images::program_named_by(image)
             .is_some_and(|named| named.product() == program.product())
-            && known.is_none_or(|image| image.has_version_in_tag)
             && program != Program::Patroni;
         Member {
             host: self.host.clone(),
             image: Some(self.image.value.clone()),
-            version: version_in_tag(image).filter(|_| is_products_tag),
+            version: version_of(image).filter(|_| is_products_tag),
             environment: server.environment.clone(),
             temporary_dirs: self.temporary_dirs.clone(),
             ..Member::new(program, words.to_vec(), files)

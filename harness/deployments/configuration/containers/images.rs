@@ -24,7 +24,8 @@ pub struct Image {
     environment: &'static str,
     /// A pattern for the variables that the real entry point may turn into settings.
     variables: &'static str,
-    pub has_version_in_tag: bool,
+    /// The server's version in a reference to the image.
+    pub version: fn(&str) -> Option<String>,
 }
 
 const PLAIN: Image = Image {
@@ -35,7 +36,7 @@ const PLAIN: Image = Image {
     files: &[],
     environment: "",
     variables: "^$",
-    has_version_in_tag: true,
+    version: version_in_tag,
 };
 const ENTRYPOINT: &str = "/usr/local/bin/docker-entrypoint.sh";
 const PASS_ON: &str = "exec \"$@\"\n";
@@ -85,7 +86,7 @@ const IMAGES: &[Image] = &[
             include_str!("images/confluent-zookeeper.sh"),
         )],
         variables: "^ZOOKEEPER_(SSL|AUTH|SECURE|X509|CLIENT_PORT_UNIFICATION)",
-        has_version_in_tag: false,
+        version: zookeeper_of_confluent,
         ..PLAIN
     },
     Image {
@@ -94,7 +95,13 @@ const IMAGES: &[Image] = &[
             "/usr/bin/start-zookeeper",
             include_str!("images/kubernetes-zookeeper.sh"),
         )],
-        has_version_in_tag: false,
+        // Its tags are like `1.0-3.4.10`.
+        version: |image| {
+            version_in_tag(&format!(
+                ":{}",
+                image.rsplit_once(':')?.1.split_once('-')?.1
+            ))
+        },
         ..PLAIN
     },
     Image {
@@ -147,6 +154,20 @@ const IMAGES: &[Image] = &[
         ..PLAIN
     },
 ];
+
+/// The series of ZooKeeper that comes with a release of Confluent's platform.
+fn zookeeper_of_confluent(image: &str) -> Option<String> {
+    let tag = version_in_tag(image)?;
+    let numbers = Vec::from_iter(tag.split('.').flat_map(str::parse::<u32>));
+    let firsts = [
+        ([7, 6], "3.8"),
+        ([7, 0], "3.6"),
+        ([5, 4], "3.5"),
+        ([0, 0], "3.4"),
+    ];
+    let (_, series) = firsts.iter().find(|(first, _)| numbers[..] >= first[..])?;
+    Some((*series).to_owned())
+}
 
 fn repository_of(image: &str) -> &str {
     let name = image.split('@').next().unwrap_or(image);

@@ -411,7 +411,11 @@ fn members_of(followed: &mut Followed) -> Result<Vec<Member>, SpecError> {
         members[0].arguments.extend(flags);
         return Ok(members);
     }
-    let last = commands.iter().rfind(|command| !command.is_substituted);
+    // systemd ignores a heading such as `[logging]` in an environment file.
+    let is_heading = |words: &[Setting]| matches!(words, [word] if word.value.starts_with("["));
+    let last = commands
+        .iter()
+        .rfind(|command| !command.is_substituted && !is_heading(&command.words));
     if let Some(last) = last.filter(|_| flags.is_empty()) {
         let place = last.words[0].place.clone().unwrap_or_default();
         followed.notes.push(Note::new(NoteKind::Unresolved, format!("No command in the files starts etcd itself, and that of {place} may add flags. Also pass the script that starts it.")));

@@ -43,9 +43,14 @@ pub fn parse_url(text: &str, setting: &Setting) -> Result<Address, SpecError> {
         ..url
     })
     .ok_or_else(|| {
+        let help = if text.contains('#') {
+            "in an environment file, move the comment after this value to a line of its own, because systemd keeps it"
+        } else {
+            "write each like `https://10.0.0.1:2380`, with commas between them"
+        };
         setting
             .error("expected URLs with a scheme, a host and a port")
-            .help("write each like `https://10.0.0.1:2380`, with commas between them")
+            .help(help)
     })
 }
 

@@ -20,7 +20,8 @@ use super::dcs::Dcs;
 use super::member_file::Writer;
 use super::members::{self, Member};
 use super::{
-    Dynamic, INITIAL, PARAMETERS, Patroni, boolean, files, is_on, names, remedies, section,
+    Dynamic, INITIAL, PARAMETERS, Patroni, boolean, files, is_on, names, postgresql_version,
+    remedies, section,
 };
 use privacy::vocabulary::Vocabulary;
 
@@ -91,6 +92,9 @@ pub fn build(
     definition.environment("needs-synchronous-standby", &(standbys > 0).to_string());
 
     describe(&mut definition, &members);
+    if let Some(text) = postgresql_version::difference(own) {
+        definition.note(NoteKind::Unmet(Condition::Version), text);
+    }
     if dynamic.parent == INITIAL {
         describe_initial(&mut definition, settings, &dynamic);
     }
@@ -276,7 +280,9 @@ fn warn(definition: &mut Definition, settings: &[Setting], members: &[Member], d
             it.key == "namespace"
                 || (it.is_under("postgresql.authentication") && !it.key.contains(".ssl"))
         }) {
-            if setting::value(&members[0].settings, &it.key) != Some(it.value.expose()) {
+            let [first, own] =
+                [&members[0], member].map(|of| setting::value(&of.settings, &it.key));
+            if first != own {
                 warn(format!(
                     "{} and {} differ in {}.",
                     members[0].name, member.name, it.key

@@ -25,6 +25,7 @@ pub fn ask(settings: &[Setting], server: &dyn Running, reader: &mut Reader<'_>) 
     let endpoint = endpoint(settings)?;
     let status = server.get(&endpoint, "/patroni")?;
     reader.version = status["patroni"]["version"].as_str().map(str::to_owned);
+    reader.reported.postgresql_major = status["server_version"].as_u64().map(|it| it / 10_000);
     reader.reported.members = server
         .get(&endpoint, "/cluster")
         .and_then(|cluster| Some(cluster["members"].as_array()?.len()));

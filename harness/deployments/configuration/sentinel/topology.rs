@@ -536,6 +536,13 @@ impl<'a> Topology<'a> {
         Ok(())
     }
 
+    /// Whether the file of the server with this address makes it a replica.
+    fn is_replica_at(&self, address: &(String, u16)) -> bool {
+        let node = self.find(Program::Redis, address).filter(|&node| node > 0);
+        let server = node.and_then(|node| self.nodes[node].server(Program::Redis));
+        server.is_some_and(|server| server.owns_file && server.file.replica_of().is_some())
+    }
+
     fn note_replication(&mut self) {
         let servers = self.servers(Program::Redis);
         self.is_on_loopback = hosts::is_loopback(self.monitor.arg(1))
@@ -543,11 +550,10 @@ impl<'a> Topology<'a> {
                 .iter()
                 .any(|server| server.port() != servers[0].port());
         for server in servers.iter().skip(1).filter(|server| server.owns_file) {
-            if server
-                .file
-                .replica_of()
-                .is_none_or(|(host, _)| !self.nodes[0].hosts.contains(&host))
-            {
+            let upstream = server.file.replica_of();
+            if upstream.as_ref().is_some_and(|it| self.is_replica_at(it)) {
+                self.note(NoteKind::Unresolved, format!("{} replicates another replica, which hides it from the sentinels, but in the copy it replicates the primary. Leave it out, or point its `replicaof` at the primary.", server.file.name()));
+            } else if upstream.is_none_or(|(host, _)| !self.nodes[0].hosts.contains(&host)) {
                 self.note(NoteKind::Warning, format!("{} has no `replicaof` with the monitored host, {}. The copy assumes that it replicates that host.", server.file.name(), self.monitor.arg(1)));
             }
         }

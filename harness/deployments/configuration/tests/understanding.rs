@@ -158,3 +158,51 @@ fn a_template_of_any_kind_is_refused_as_one() {
         assert!(message.contains("template"), "{name}: {message}");
     }
 }
+
+#[test]
+fn a_replica_of_a_replica_gets_no_pass() {
+    let project = |upstream: &str| {
+        format!(
+            "services:
+  a: {{image: redis}}
+  b: {{image: redis, command: --replicaof a 6379}}
+  c: {{image: redis, command: --replicaof {upstream} 6379}}
+  s: {{image: redis, command: redis-sentinel /s.conf, volumes: ['./s.conf:/s.conf']}}\n"
+        )
+    };
+    let sentinel = "sentinel resolve-hostnames yes\nsentinel monitor main a 6379 1\n";
+    let unmet = |upstream| copy_of(&[("compose.yml", &project(upstream)), ("s.conf", sentinel)]).1;
+    assert_eq!(unmet("a"), "");
+    assert!(unmet("b").contains("replicates another replica"));
+}
+
+#[test]
+fn a_heading_in_an_environment_file_is_no_command() {
+    let file = "ETCD_NAME=a\n[logging]\nETCD_LOG_LEVEL=info\n";
+    assert_eq!(copy_of(&[("etcd.conf", file)]).1, "");
+}
+
+#[test]
+fn an_image_whose_tag_begins_with_another_number_has_the_version_of_its_server() {
+    use super::super::containers::images::Image;
+    for (image, expected) in [
+        ("k8s.gcr.io/kubernetes-zookeeper:1.0-3.4.10", Some("3.4.10")),
+        ("confluentinc/cp-zookeeper:7.3.2", Some("3.6")),
+        ("confluentinc/cp-zookeeper:7.10.1", Some("3.8")),
+        ("confluentinc/cp-zookeeper:latest", None),
+    ] {
+        let version = (Image::find(image).unwrap().version)(image);
+        assert_eq!(version.as_deref(), expected, "{image}");
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: ./test all"]
+fn another_major_version_of_postgresql_is_an_unmet_condition() {
+    let file = "scope: a\nname: a\netcd3: {host: 'e:2379'}\nrestapi: {listen: 'a:8008'}\n\
+        postgresql: {listen: 'a:5432', data_dir: /d, bin_dir: /usr/pgsql-9.6/bin}\n";
+    let configuration = Configuration::from_texts(&[("patroni.yml", file)]).unwrap();
+    let notes = configuration.copy(&Layout::default(), &[]).unwrap().notes;
+    let mut unmet = notes.iter().filter(|note| note.kind.condition().is_some());
+    assert!(unmet.any(|note| note.text.contains("has PostgreSQL 9,")));
+}
