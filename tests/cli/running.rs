@@ -191,6 +191,16 @@ fn sentinel_has_its_flags_and_what_was_set_at_run_time() {
 }
 
 #[test]
+#[ignore = "needs root, sshd, nftables and Redis: ./test nightly backends"]
+fn sentinel_gives_the_password_of_servers_without_a_file_and_their_renamed_command_gets_no_pass() {
+    let redis = Original::start("sentinel-with-flags");
+    redis.wait_for("redis-cli -p 26379 info sentinel", "slaves=2,sentinels=3");
+    let out = redis.schism(&format!("init copy --from {HOSTS}"));
+    assert_eq!(out.code, 0, "{}", out.stderr);
+    assert_contains(&(out.stdout + &out.stderr), &["no pass:", "list SLAVEOF,"]);
+}
+
+#[test]
 #[ignore = "needs root, sshd, nftables, strace and NATS: ./test nightly backends"]
 fn nats_has_its_flags_and_variables() {
     let nats = Original::start("nats");
@@ -206,6 +216,10 @@ fn nats_that_cannot_tell_its_streams_gets_no_pass() {
     nats.wait_for("cat /var/lib/db/${ip##*.}.log", "Server is ready");
     let out = nats.schism(&format!("init copy --from {HOSTS}"));
     assert_contains(&(out.stdout + &out.stderr), &["no pass:", "http_port"]);
+    assert_contains(
+        &read(nats.dir.path().join("copy/original.toml")),
+        &["versions"],
+    );
 }
 
 #[test]

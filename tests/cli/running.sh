@@ -43,6 +43,13 @@ sentinel)
     start redis-server redis.conf --appendonly yes
     start redis-sentinel sentinel.conf
     ;;
+sentinel-with-flags)
+    printf '%s\n' 'protected-mode no' 'rename-command SLAVEOF ""' >more
+    [ "$id" = 2 ] || echo 'replicaof 10.77.0.2 6379' >>more
+    printf '%s\n' 'sentinel monitor cart 10.77.0.2 6379 2' 'sentinel auth-pass cart canary-password' >sentinel.conf
+    start redis-server --requirepass canary-password --masterauth canary-password --include more
+    start redis-sentinel sentinel.conf
+    ;;
 nats*)
     cat >nats.conf <<END
 server_name: bus$id

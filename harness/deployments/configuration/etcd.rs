@@ -118,7 +118,9 @@ impl Product for Etcd {
     }
 
     fn data_dir(&self, member: &Configured) -> Option<Private> {
-        Some(Member::of(member).value("data-dir").unwrap_or(".").into())
+        let member = Member::of(member);
+        let default = format!("{}.etcd", member.value("name").unwrap_or("default"));
+        Some(member.value("data-dir").unwrap_or(&default).into())
     }
 
     fn log_dir(&self, member: &Configured) -> Option<Private> {

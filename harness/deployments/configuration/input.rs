@@ -1,6 +1,6 @@
 //! Turns what the user gave into members, reads their settings, and accounts for every file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use params::SpecError;
@@ -258,7 +258,7 @@ impl Reading {
             limits::check_members(members.len() / 2, &first.arguments)?;
         }
         let mut read = Vec::new();
-        let mut watched_ports = BTreeSet::new();
+        let mut watched_ports = BTreeMap::new();
         // The sentinels say which servers of Redis may be sent a password.
         let mut order = Vec::from_iter(0..members.len());
         order.sort_by_key(|&index| members[index].program == Program::Redis);
@@ -297,7 +297,7 @@ impl Reading {
         product: &dyn Product,
         member: &Member,
         notes: &mut Vec<Note>,
-        watched_ports: &mut BTreeSet<u16>,
+        watched_ports: &mut BTreeMap<u16, Vec<String>>,
     ) -> Result<Option<Configured>, SpecError> {
         self.sources.record_places(&member.arguments);
         let mut reader = Reader::new(member, &mut self.sources, notes);

@@ -1,6 +1,6 @@
 //! Opens the files of one member for a product, and records what could not be read.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use params::SpecError;
@@ -38,8 +38,8 @@ pub struct Reader<'a> {
     pub loaded_s: Option<u64>,
     /// When each of those that it has opened was last changed.
     changes: Vec<(PathBuf, u64)>,
-    /// The ports at which the members that were read so far expect others.
-    pub watched_ports: BTreeSet<u16>,
+    /// The ports at which the members that were read so far expect others, with the words of their login there.
+    pub watched_ports: BTreeMap<u16, Vec<String>>,
 }
 
 impl<'a> Reader<'a> {
@@ -63,7 +63,7 @@ impl<'a> Reader<'a> {
                 .as_ref()
                 .and_then(|server| server.started_s()),
             changes: Vec::new(),
-            watched_ports: BTreeSet::new(),
+            watched_ports: BTreeMap::new(),
         }
     }
 

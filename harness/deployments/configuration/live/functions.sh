@@ -12,9 +12,10 @@ is_usable() {
     echo yes | grep yes | head -c 3 | answer usable
 }
 
-# The names and addresses of this host.
+# The names and addresses of this host, and the file that may give those addresses further names.
 names() {
     { cat /proc/sys/kernel/hostname; hostname -f; grep -B1 '32 host' /proc/net/fib_trie; } 2>/dev/null | answer names
+    cat /etc/hosts 2>/dev/null | answer aliases
 }
 
 # The command line, environment, state and directory of each process that may be a server, in this host's own network.

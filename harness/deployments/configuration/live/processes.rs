@@ -138,6 +138,10 @@ fn split(answer: &Answer) -> impl Iterator<Item = String> {
 /// Adds the names and addresses that the host itself reports.
 fn add_names(host: &mut Host, session: &Session) -> Result<(), SpecError> {
     for answer in session.call(&["names"])? {
+        if answer.kind == "aliases" {
+            add_aliases(host, &answer.text());
+            continue;
+        }
         for line in answer.text().lines() {
             let name = line.trim_start_matches([' ', '|', '-']);
             let is_name = !line.starts_with([' ', '-']) || name.parse::<Ipv4Addr>().is_ok();
@@ -147,6 +151,24 @@ fn add_names(host: &mut Host, session: &Session) -> Result<(), SpecError> {
         }
     }
     Ok(())
+}
+
+/// Adds the names that `/etc/hosts` gives to the host's addresses.
+fn add_aliases(host: &mut Host, file: &str) {
+    for line in file.lines() {
+        let mut words = line
+            .split_whitespace()
+            .take_while(|it| !it.starts_with('#'));
+        let is_own = |address: &str| !hosts::is_loopback(address) && host.has_name(address);
+        if !words.next().is_some_and(is_own) {
+            continue;
+        }
+        for name in words {
+            if !hosts::is_loopback(name) && !host.names.iter().any(|own| own == name) {
+                host.names.push(name.to_owned());
+            }
+        }
+    }
 }
 
 /// The servers of a target, and notes on them. On a host that `is_alone`, they may meet at a loopback address.
@@ -275,4 +297,19 @@ fn member_of(
         running: Some(process),
         ..Member::new(program, arguments.to_vec(), files)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_has_only_the_aliases_of_its_own_addresses() {
+        let mut host = Host::default();
+        host.names.push("192.0.2.1".to_owned());
+        let file =
+            "127.0.0.1 localhost me\n192.0.2.1\tdb1 etcd1 # db9\n192.0.2.2 db2\n# 192.0.2.1 old\n";
+        add_aliases(&mut host, file);
+        assert_eq!(host.names, ["192.0.2.1", "db1", "etcd1"]);
+    }
 }

@@ -172,7 +172,7 @@ fn describe_members(members: &Members, definition: &mut Definition) {
         definition.note(NoteKind::Assumed, format!("There are {} servers, whose files differ only in names and addresses. Otherwise pass `--servers`, or the file of each.", members.list.len()));
     }
     for host in &members.unknown_hosts {
-        definition.note(NoteKind::Unresolved, format!("A route leads to {host}, which is none of these servers. Name the hosts of all servers, or remove that route."));
+        definition.note(NoteKind::Unresolved, format!("A route leads to {host}, which is none of these servers. Name the hosts of all servers as the routes do, or remove that route."));
     }
     if members.has_service {
         definition.note(

@@ -42,8 +42,21 @@ fn monitor(server: &Server, reader: &Reader<'_>) -> Option<Endpoint> {
     })
 }
 
+/// The server greets a client before any login or TLS, and hangs up after an unknown command.
+fn version_in_greeting(server: &Server, running: &dyn Running) -> Option<String> {
+    let (host, port) = server.listener("").ok()?;
+    let reply = running.ask(&Endpoint::new(&host, port.unwrap_or(4222)), "-\r\n")?;
+    let line = reply
+        .strip_prefix(b"INFO ")?
+        .split(|&it| it == b'\n')
+        .next()?;
+    let info: Value = serde_json::from_slice(line).ok()?;
+    Some(info["version"].as_str()?.to_owned())
+}
+
 pub fn ask(server: &Server, running: &dyn Running, reader: &mut Reader<'_>) {
-    let Some(monitor) = monitor(server, reader) else {
+    let Some(monitor) = monitor(server, reader).filter(|endpoint| endpoint.port != 0) else {
+        reader.version = version_in_greeting(server, running);
         reader.note(NoteKind::Unresolved, "A server has no monitoring port, so the members and the replica counts of its streams are unknown. Set `http_port`, or pass the servers' files instead.");
         return;
     };

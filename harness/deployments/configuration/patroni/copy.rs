@@ -54,6 +54,12 @@ pub fn build(
     if let Some(note) = assumption {
         definition.note(note.kind, note.text);
     }
+    let shares_host = |server: &Configured| {
+        server.host.is_known() && own.iter().any(|member| member.host == server.host)
+    };
+    if of_store.iter().any(shares_host) && dcs.colocated().is_none() {
+        definition.note(NoteKind::Unresolved, "The DCS runs on the members' hosts, but their files know it by other names, so the copy keeps it apart. Name each host as those files do.");
+    }
     for member in &members {
         definition.allow(&member.name);
     }

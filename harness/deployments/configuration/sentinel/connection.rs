@@ -137,8 +137,8 @@ impl<'a> Connection<'a> {
             return Ok(Some((connection, info)));
         }
         let mut ports = member.host.published.iter().chain([&port]);
-        let is_member = member.program == Program::Sentinel
-            || ports.any(|port| reader.watched_ports.contains(port));
+        let of_sentinels = ports.find_map(|port| reader.watched_ports.get(port).cloned());
+        let is_member = member.program == Program::Sentinel || of_sentinels.is_some();
         let mut logins = Vec::new();
         if let Some(file) = likely_file(reader, port) {
             if file.value("port") == "0" {
@@ -151,6 +151,7 @@ impl<'a> Connection<'a> {
         }
         // The cluster's password is not for any other server on its hosts.
         logins.extend(login_in_environment().filter(|_| is_member));
+        logins.extend(of_sentinels.filter(|_| member.program == Program::Redis));
         for login in logins {
             connection.login = login;
             if let Some(info) = connection.info() {

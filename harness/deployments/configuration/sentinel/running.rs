@@ -11,7 +11,7 @@ use super::super::reader::Reader;
 use super::super::running::Running;
 use super::super::{Change, NoteKind, Setting, Source};
 use super::connection::{Connection, Fields, as_file};
-use super::directive::Directive;
+use super::directive::{Directive, File};
 use super::{parse, users, words};
 
 /// What `CONFIG GET` reports for a Redis 7.0 without settings.
@@ -48,6 +48,24 @@ const OF_SENTINEL: [(&str, &str); 6] = [
     ("sentinel-pass", ""),
 ];
 
+/// Replication and a failover need these.
+const NEEDED_COMMANDS: [&str; 14] = [
+    "client",
+    "config",
+    "exec",
+    "info",
+    "multi",
+    "ping",
+    "psync",
+    "publish",
+    "replconf",
+    "replicaof",
+    "script",
+    "slaveof",
+    "subscribe",
+    "sync",
+];
+
 pub fn settings(server: &dyn Running, reader: &mut Reader<'_>) -> Result<Vec<Setting>, SpecError> {
     let member = reader.member;
     let Some((connection, info)) = Connection::open(server, reader)? else {
@@ -80,6 +98,7 @@ pub fn settings(server: &dyn Running, reader: &mut Reader<'_>) -> Result<Vec<Set
     let renamed = file.value_for("rename-command", "CONFIG");
     let reported = connection.ask(&[renamed.unwrap_or("CONFIG"), "GET", "*"]);
     update(&mut settings, &reported, reader)?;
+    compare_commands(&file, &connection, reader);
     let acl = file.value_for("rename-command", "ACL").unwrap_or("ACL");
     let users = connection.ask(&[acl, "LIST"]);
     // Only a server that has users has this setting, and nobody can change them if the command is disabled.
@@ -99,6 +118,28 @@ pub fn settings(server: &dyn Running, reader: &mut Reader<'_>) -> Result<Vec<Set
         );
     }
     Ok(settings)
+}
+
+/// A flag, or a file that a flag includes, may rename a command, and `CONFIG GET` does not show that.
+fn compare_commands(file: &File, connection: &Connection<'_>, reader: &mut Reader<'_>) {
+    let command = file.value_for("rename-command", "COMMAND");
+    let question = [
+        &[command.unwrap_or("COMMAND"), "INFO"][..],
+        &NEEDED_COMMANDS,
+    ]
+    .concat();
+    let known = connection.ask(&question);
+    if known.is_empty() && reader.main_file.is_some() {
+        return;
+    }
+    let mut missing = NEEDED_COMMANDS.map(str::to_uppercase).to_vec();
+    missing.retain(|name| {
+        let is_known = known.iter().any(|it| it.eq_ignore_ascii_case(name));
+        !is_known && file.value_for("rename-command", name).is_none()
+    });
+    if !missing.is_empty() {
+        reader.note(NoteKind::Unresolved, format!("A server does not list {}, which its flags may rename. Pass the servers' files instead.", missing.join(", ")));
+    }
 }
 
 fn address_in<'a>(fields: &'a Fields, host: &str, port: &str) -> Option<(&'a str, u16)> {
@@ -132,6 +173,9 @@ fn update_groups(
         for kind in ["SLAVES", "SENTINELS"] {
             known.extend(connection.ask_for_list(&["SENTINEL", kind, name]));
         }
+        let login =
+            ["sentinel auth-user", "sentinel auth-pass"].map(|key| file.value_for(key, name));
+        let login = Vec::from_iter(login.into_iter().flatten().map(str::to_owned));
         for server in &known {
             let membership = &mut reader.reported.membership;
             membership.labels.insert(name.to_owned());
@@ -140,7 +184,7 @@ fn update_groups(
                 .extend(server.get("runid").filter(|id| !id.is_empty()).cloned());
             if let Some((host, port)) = address_in(server, "ip", "port") {
                 membership.tie_to_address(&reader.member.host, host, port);
-                reader.watched_ports.insert(port);
+                reader.watched_ports.insert(port, login.clone());
                 servers.insert(
                     server
                         .get("runid")
