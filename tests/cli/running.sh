@@ -16,7 +16,7 @@ for_hosts() {
 }
 
 start() {
-    chown -R eve .
+    find . -maxdepth 1 -exec chown eve {} +
     setsid setpriv --reuid 4002 --regid 4002 --clear-groups "$@" >>"../$id.log" 2>&1 </dev/null &
 }
 
