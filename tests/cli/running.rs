@@ -271,10 +271,18 @@ fn zookeeper_keeps_the_timeouts_with_which_it_started() {
     let zookeeper = Original::start("zookeeper");
     let status = "bash -c 'exec 3<>/dev/tcp/127.0.0.1/2181; echo srvr >&3; cat <&3'";
     zookeeper.wait_for(status, "Mode:");
-    let edit = "sed -i s/1700/9000/ /var/lib/db/*/zoo.cfg";
-    zookeeper.lab.exec(2, edit);
     assert_contains(&zookeeper.copy(), &["nodes = 3", "1700", "forceSync=no"]);
     zookeeper.assert_copy_fails_over(&["tickTime 1700"]);
+
+    let edit = "sed -i s/1700/9000/ /var/lib/db/*/zoo.cfg";
+    zookeeper.lab.exec(2, edit);
+    let out = zookeeper.schism(&format!("init edited --from {HOSTS}"));
+    assert_contains(
+        &(out.stdout + &out.stderr),
+        &["no pass:", "was changed after"],
+    );
+    let definition = read(zookeeper.dir.path().join("edited/system.toml"));
+    assert_contains(&definition, &["tickTime=1700"]);
 }
 
 #[test]
