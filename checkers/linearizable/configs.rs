@@ -230,6 +230,10 @@ impl<U: UsedOpCounts, const W: usize> ConfigSet<U, W> {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.configs.is_empty()
+    }
+
     pub(crate) fn clear(&mut self) {
         self.configs.clear();
         self.next.clear();

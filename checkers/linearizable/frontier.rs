@@ -51,10 +51,10 @@ pub(crate) enum SearchOutcome {
 
 /// Searches for a linearization of `ops`, which are sorted by invocation.
 ///
-/// If counting indeterminate operations exactly is slow, two approximations run first. The
-/// uncounted search allows unlimited operations of each class, so its failures are real. The greedy
-/// search keeps one of the configurations that differ only in their counts, so its linearizations
-/// are real.
+/// Counting indeterminate operations exactly can be slow, so approximations run first. The lazy search
+/// uses one only if no configuration would remain otherwise, and the greedy search keeps one of the
+/// configurations that differ only in their counts, so their linearizations are real. The uncounted
+/// search allows unlimited operations of each class, so its failures are real.
 pub(crate) fn search_linearization(
     machine: &mut StateMachine<'_>,
     ops: &[Timed],
@@ -72,8 +72,17 @@ pub(crate) fn search_linearization(
     }
 }
 
-/// The average steps per operation allowed before the approximate searches are tried.
-const STEPS_PER_OP: u64 = 16;
+/// The average steps per completion that the first exact search may take.
+const STEPS_PER_COMPLETION: u64 = 16;
+
+/// Shorter histories are mostly those that minimize a counterexample, on which a lazy search would be wasted.
+const LAZY_COMPLETIONS_MIN: usize = 256;
+
+/// A lazy search that fails is repeated, and is greedy for this many completions before that failure.
+const GREEDY_COMPLETIONS: usize = 16;
+
+/// The lazy searches end when they have together passed over the history this often.
+const LAZY_PASSES_MAX: usize = 4;
 
 fn search_with_mask_width<const W: usize>(
     machine: &mut StateMachine<'_>,
@@ -97,9 +106,12 @@ fn search_with_approximations<U: UsedOpCounts, const W: usize>(
     tables: &SearchTables,
     budget: &Budget,
 ) -> SearchOutcome {
-    let steps = STEPS_PER_OP * (ops.len() as u64 + STEPS_PER_BUDGET_CHECK);
-    let exactly = SearchMode::Steps(steps);
-    let found = Linearizer::<U, W>::new(machine, ops, tables, budget, exactly).linearize();
+    let is_long = tables.returns.len() >= LAZY_COMPLETIONS_MIN;
+    if is_long && is_lazily_linearizable::<U, W>(machine, ops, tables, budget) {
+        return SearchOutcome::Linearizable;
+    }
+    let found =
+        Linearizer::<U, W>::new(machine, ops, tables, budget, SearchMode::Brief).linearize();
     if !matches!(
         found,
         SearchOutcome::Exhausted {
@@ -122,16 +134,53 @@ fn search_with_approximations<U: UsedOpCounts, const W: usize>(
     Linearizer::<U, W>::new(machine, ops, tables, budget, SearchMode::All).linearize()
 }
 
+/// Whether a lazy search finds a linearization. It costs about as much as one without indeterminate operations.
+fn is_lazily_linearizable<U: UsedOpCounts, const W: usize>(
+    machine: &mut StateMachine<'_>,
+    ops: &[Timed],
+    tables: &SearchTables,
+    budget: &Budget,
+) -> bool {
+    let mut failures = Vec::new();
+    while failures.iter().sum::<usize>() < LAZY_PASSES_MAX * tables.returns.len() {
+        let mode = SearchMode::Lazy(&failures);
+        let found = Linearizer::<U, W>::new(machine, ops, tables, budget, mode).linearize();
+        let SearchOutcome::At(index) = found else {
+            return found == SearchOutcome::Linearizable;
+        };
+        let position = tables.returns.partition_point(|it| it.0 < ops[index].ret);
+        if failures.last() >= Some(&position) {
+            break;
+        }
+        failures.push(position);
+    }
+    false
+}
+
 /// How exhaustive a search is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum SearchMode {
+enum SearchMode<'a> {
     /// Exact, until the history is decided.
     All,
-    /// Exact, for at most this many steps.
-    Steps(u64),
+    /// Exact, while that takes few steps.
+    Brief,
     /// Keeps only one of the configurations that differ in the indeterminate operations used. It
     /// may miss a linearization.
     Greedy,
+    /// Greedy, but tries each completion without indeterminate operations first, unless it shortly precedes
+    /// one of these ascending positions.
+    Lazy(&'a [usize]),
+}
+
+impl SearchMode<'_> {
+    /// Whether the completion at this position is first tried without indeterminate operations.
+    fn is_lazy_at(self, position: usize) -> bool {
+        let SearchMode::Lazy(failures) = self else {
+            return false;
+        };
+        let next = failures.get(failures.partition_point(|&failure| failure < position));
+        next.is_none_or(|failure| failure - position >= GREEDY_COMPLETIONS)
+    }
 }
 
 struct Linearizer<'a, 'o, U, const W: usize> {
@@ -139,7 +188,9 @@ struct Linearizer<'a, 'o, U, const W: usize> {
     ops: &'a [Timed],
     budget: &'a Budget,
     tables: &'a SearchTables,
-    mode: SearchMode,
+    mode: SearchMode<'a>,
+    /// The position of the current completion among all.
+    position: usize,
     /// How many classes have expired, because no later completion needs them.
     expired: usize,
     /// For each class, the number of indeterminate operations invoked so far.
@@ -168,9 +219,9 @@ impl<'a, 'o, U: UsedOpCounts, const W: usize> Linearizer<'a, 'o, U, W> {
         ops: &'a [Timed],
         tables: &'a SearchTables,
         budget: &'a Budget,
-        mode: SearchMode,
+        mode: SearchMode<'a>,
     ) -> Self {
-        let greedy = mode == SearchMode::Greedy;
+        let greedy = matches!(mode, SearchMode::Greedy | SearchMode::Lazy(_));
         let used = U::zero(tables.classes.len());
         Linearizer {
             machine,
@@ -179,6 +230,7 @@ impl<'a, 'o, U: UsedOpCounts, const W: usize> Linearizer<'a, 'o, U, W> {
             called: vec![0; tables.classes.len()],
             tables,
             mode,
+            position: 0,
             expired: 0,
             slots: Vec::new(),
             sooner: Vec::new(),
@@ -208,6 +260,7 @@ impl<'a, 'o, U: UsedOpCounts, const W: usize> Linearizer<'a, 'o, U, W> {
                 self.on_invocation(next);
                 next += 1;
             }
+            self.position = decided;
             if let Err(limit) = self.on_completion(index as usize) {
                 return SearchOutcome::Exhausted { limit, decided };
             }
@@ -285,41 +338,61 @@ impl<'a, 'o, U: UsedOpCounts, const W: usize> Linearizer<'a, 'o, U, W> {
             self.free_slot(at, effect);
             return Ok(());
         }
-        let Linearizer {
-            machine,
-            pending,
-            slots,
-            tables,
-            ..
-        } = self;
-        self.relevant
-            .recompute(at, machine, pending, slots, &tables.classes);
-        let mut frontier = std::mem::take(&mut self.frontier);
-        for config in frontier.drain(..) {
-            self.add_config(config, at, value_needed);
+        if self.mode.is_lazy_at(self.position) {
+            self.extend_frontier(at, value_needed, &[])?;
         }
-        self.frontier = frontier;
-        while let Some(config) = self.open.pop() {
-            self.steps += 1;
-            self.classes_examined += self.called.len();
-            let is_step = self.steps.is_multiple_of(STEPS_PER_BUDGET_CHECK);
-            if is_step || self.classes_examined >= CLASSES_PER_BUDGET_CHECK {
-                self.classes_examined = 0;
-                self.budget
-                    .spend(if is_step { STEPS_PER_BUDGET_CHECK } else { 0 })?;
-                if matches!(self.mode, SearchMode::Steps(most) if self.steps > most) {
-                    return Err(Exhausted::Steps);
-                }
-                let bytes =
-                    self.reached.heap_bytes() + self.seen.heap_bytes() + self.machine.heap_bytes();
-                self.budget.hold(bytes)?;
-            }
-            self.expand_config(&config, at, value_needed);
+        if self.reached.is_empty() {
+            self.extend_frontier(at, value_needed, &self.tables.classes)?;
         }
+        self.frontier.clear();
         self.reached.drain_into(&mut self.frontier);
-        self.seen.clear();
         self.free_slot(at, effect);
         Ok(())
+    }
+
+    /// Collects in `reached` the extensions of the frontier in which the completing operation has taken
+    /// effect. `classes` has all classes of indeterminate operations, or none.
+    fn extend_frontier(
+        &mut self,
+        completing: usize,
+        value_needed: bool,
+        classes: &[IndeterminateClass],
+    ) -> Result<(), Exhausted> {
+        self.relevant.recompute(
+            completing,
+            self.machine,
+            &self.pending,
+            &self.slots,
+            classes,
+        );
+        for index in 0..self.frontier.len() {
+            self.add_config(self.frontier[index].clone(), completing, value_needed);
+        }
+        while let Some(config) = self.open.pop() {
+            self.count_step(classes.len())?;
+            self.expand_config(&config, completing, value_needed);
+        }
+        self.seen.clear();
+        Ok(())
+    }
+
+    /// Counts the expansion of one configuration against the budget.
+    fn count_step(&mut self, classes: usize) -> Result<(), Exhausted> {
+        self.steps += 1;
+        self.classes_examined += classes;
+        let is_step = self.steps.is_multiple_of(STEPS_PER_BUDGET_CHECK);
+        if !is_step && self.classes_examined < CLASSES_PER_BUDGET_CHECK {
+            return Ok(());
+        }
+        self.classes_examined = 0;
+        self.budget
+            .spend(if is_step { STEPS_PER_BUDGET_CHECK } else { 0 })?;
+        let steps_max = STEPS_PER_COMPLETION * (self.position as u64 + STEPS_PER_BUDGET_CHECK);
+        if self.mode == SearchMode::Brief && self.steps > steps_max {
+            return Err(Exhausted::Steps);
+        }
+        let bytes = self.reached.heap_bytes() + self.seen.heap_bytes() + self.machine.heap_bytes();
+        self.budget.hold(bytes)
     }
 
     /// Adds a configuration to the next frontier if the completing operation has taken effect in
@@ -371,7 +444,8 @@ impl<'a, 'o, U: UsedOpCounts, const W: usize> Linearizer<'a, 'o, U, W> {
             mask_difference(self.pending.active, &config.taken),
             &self.relevant.slots,
         );
-        let vague = self.vague_called
+        let uses_indeterminate = !self.relevant.classes.is_empty();
+        let vague = uses_indeterminate && self.vague_called
             || !is_empty_mask(&mask_difference(self.pending.vague, &config.settled));
         for slot in slots_in_mask(untaken) {
             if slot != completing && !is_empty_mask(&mask_intersection(untaken, &self.sooner[slot]))
@@ -400,7 +474,7 @@ impl<'a, 'o, U: UsedOpCounts, const W: usize> Linearizer<'a, 'o, U, W> {
             self.add_successor_config(next, effect, completing, value_needed);
         }
         let unsettled = !is_empty_mask(&mask_difference(self.pending.overwriting, &config.settled));
-        for class in 0..self.called.len() {
+        for class in 0..self.relevant.classes.len() {
             if !self.relevant.classes[class] || config.used.count(class) >= self.called[class] {
                 continue;
             }
@@ -460,7 +534,8 @@ impl<'a, 'o, U: UsedOpCounts, const W: usize> Linearizer<'a, 'o, U, W> {
     fn is_state_needed(&self, config: &Config<U, W>, state: State) -> bool {
         let waits = |needing: &Mask<W>| !is_empty_mask(&mask_difference(*needing, &config.settled));
         self.pending.needing.get(&state).is_some_and(waits)
-            || self.tables.has_invoked_cas_expecting(state, &self.called)
+            || !self.relevant.classes.is_empty()
+                && self.tables.has_invoked_cas_expecting(state, &self.called)
     }
 }
 
@@ -531,7 +606,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(10_000))]
 
         /// Ignoring the counts of indeterminate operations never reports a false violation, and the
-        /// greedy search never finds a false linearization.
+        /// greedy and lazy searches never find a false linearization.
         #[test]
         fn approximate_searches_err_in_only_one_direction(ops in random_ops()) {
             let mut register = Register;
@@ -547,6 +622,8 @@ mod tests {
             let greedy = SearchMode::Greedy;
             let greedy = Linearizer::<[u16; 32], 4>::new(machine, &ops, &tables, &budget, greedy);
             prop_assert!(greedy.linearize() != SearchOutcome::Linearizable || exact == SearchOutcome::Linearizable);
+            let is_found_lazily = is_lazily_linearizable::<[u16; 32], 1>(machine, &ops, &tables, &budget);
+            prop_assert!(!is_found_lazily || exact == SearchOutcome::Linearizable);
         }
     }
 }
