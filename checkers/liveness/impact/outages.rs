@@ -294,7 +294,7 @@ struct Gaps<'a, 'h> {
     /// The requests that were not served promptly, in order of invocation.
     waiting: Vec<&'a Request<'h>>,
     probes: &'a [Probe<'h>],
-    /// A gap that is no longer than this is no interruption.
+    /// A gap that is no longer than this is no interruption, unless two probes in it failed at the server that ended it.
     length_min: u64,
     vacancies: Spans,
     status_interval: u64,
@@ -318,7 +318,10 @@ impl Gaps<'_, '_> {
         let mut later = self.waiting.iter().copied().peekable();
         for (at, &(to, server)) in services.iter().chain([&(now, None)]).enumerate() {
             let from = std::mem::replace(&mut previous, to);
-            if to.saturating_sub(from) <= self.length_min {
+            let length = to.saturating_sub(from);
+            if length <= INTERRUPTION_MIN
+                || length <= self.length_min && self.failed_probes(server, from, to) < 2
+            {
                 continue;
             }
             let is_open = at == services.len();
@@ -342,6 +345,13 @@ impl Gaps<'_, '_> {
             }));
         }
         found
+    }
+
+    fn failed_probes(&self, server: Option<&str>, from: u64, to: u64) -> usize {
+        let later = &self.probes[self.probes.partition_point(|it| it.start < from)..];
+        let within = later.iter().take_while(|it| it.start < to);
+        let failed = within.filter(|it| it.error.is_some() && server == Some(it.server));
+        failed.count()
     }
 
     /// The time from the first request that waited in a gap to the last sign that `server`, which ended

@@ -555,6 +555,28 @@ fn the_time_between_two_slow_probes_is_no_outage() {
     assert_eq!(resumed(&[4250, 4500]), Resumed::DuringFault);
 }
 
+/// The leader is back after 0.3 s, and a client's write follows before the third probe.
+#[test]
+fn a_restart_within_two_probe_intervals_is_measured() {
+    let mut lines = vec![HEADER.to_owned(), "param probe_interval_ms 250".to_owned()];
+    for at in (10..9000).step_by(250) {
+        let value = json!({"asked_ns": at * MS});
+        let is_down = (FAULT..2300).contains(&at);
+        let ending = if is_down { " -> unreachable" } else { "" };
+        lines.push(format!("{} observer probe - {value}{ending} @n1", at + 2));
+    }
+    for at in [100, 1990, 2340, 8000] {
+        lines.push(format!("{at}-{} 0 add - {at} -> {at} @n1", at + 1));
+    }
+    for (at, phase) in [(FAULT, "begin"), (2150, "end")] {
+        let effect = json!({"kind": "killed", "nodes": ["n1"]});
+        let fault = json!({"id": 1, "phase": phase, "target": "n1", "effects": [effect]});
+        lines.push(format!("{at} nemesis kill - {fault}"));
+    }
+    let history = script::history("set", &lines.join("\n"));
+    assert_eq!(measure(&history).remove(0).outage.unwrap().ms, 350);
+}
+
 #[test]
 fn a_probe_does_not_hide_that_the_workload_fails() {
     let probe = |at| {
