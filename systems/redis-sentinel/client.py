@@ -1,29 +1,21 @@
-import functools
+import contextlib
 import json
 import os
 import re
 import socket
-import ssl
 import sys
-import tempfile
-import threading
 import typing
-import uuid
 from concurrent import futures
 
-import redis
 import schism
-from redis.backoff import NoBackoff
-from redis.retry import Retry
-from redis.sentinel import MasterNotFoundError
+from connection import Connection, ReplyError, Server, borrow
 
 WAIT = int(sys.argv[1])
-ONCE = Retry(NoBackoff(), 0)  # redis-py 6 and later resend a command after a timeout by default
 # Does a command if the key has the value that is expected.
 IF = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) or 0"
 NEXT_SENTINEL_AFTER_S = 0.2
 PASSWORDS = {kind: os.environ.get(f"{kind.upper()}_PASSWORD") for kind in ("redis", "sentinel")}
-# For "redis" and "sentinel", the nodes that run one, each with the options of its `Connection`. By default all run both.
+# For "redis" and "sentinel", the nodes that run one, each with the fields of its `Server`. By default all run both.
 SERVERS = json.loads(os.environ.get("REDIS_SERVERS") or "{}")
 # Whether writers turn to any sentinel, and every second one keeps its connection, as redis-py does with its defaults.
 KEEPS_CONNECTIONS = os.environ.get("KEEP_CONNECTIONS") == "yes" and not WAIT
@@ -31,6 +23,16 @@ FIRST_PROBE_KEY = 2_100_000_000
 # The pool starts a thread only if none is idle. It has room for every worker's request to every sentinel.
 SENTINEL_THREADS = futures.ThreadPoolExecutor(2048)
 Reply = dict[str, typing.Any]
+# redis-py closes a connection that gets one of these errors.
+CLOSING_ERRORS = ("READONLY", "LOADING", "NOAUTH", "WRONGPASS", "ERR max number of clients")
+
+
+class PrimaryIsDown(Exception):
+    pass
+
+
+# What a request to a server can raise.
+ERRORS = (OSError, ReplyError, PrimaryIsDown)
 
 
 def prefixed(key: str) -> str:
@@ -46,83 +48,8 @@ def starting_with(prefix: str) -> str:
     return re.sub(r"[][*?\\]", r"\\\g<0>", prefix) + "*"
 
 
-@functools.cache
-def tls_context() -> ssl.SSLContext:
-    context = ssl.create_default_context(cadata=os.environ["TLS_CA"])
-    with tempfile.NamedTemporaryFile("w") as file:
-        print(os.environ["TLS_KEY"], os.environ["TLS_CERT"], sep="\n", file=file, flush=True)
-        context.load_cert_chain(file.name)
-    return context
-
-
-class Connection(redis.Connection):
-    """Knows renamed commands, and shares one TLS context, because redis-py would load one for each connection."""
-
-    _handshakes: dict[tuple[str, int], threading.Lock] = {}
-
-    def __init__(
-        self, tls: bool = False, commands: typing.Optional[dict[str, str]] = None, moved_port: int = 0, **options: typing.Any
-    ) -> None:
-        super().__init__(**options)
-        self._uses_tls, self._commands, self._moved_port = tls, commands or {}, moved_port
-
-    def _connect_to_either_port(self) -> socket.socket:
-        """The sentinel of a replaced host listens on `moved_port`."""
-        try:
-            return super()._connect()
-        except ConnectionRefusedError:
-            if not self._moved_port:
-                raise
-        moved = socket.create_connection((self.host, self._moved_port), self.socket_timeout)
-        moved.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return moved
-
-    def _connect(self) -> socket.socket:
-        plain = self._connect_to_either_port()
-        if not self._uses_tls:
-            return plain
-        # Redis has one thread. If all workers shook hands at once, each would time out and start again.
-        turn = self._handshakes.setdefault((self.host, self.port), threading.Lock())
-        with plain:
-            if not turn.acquire(timeout=self.socket_timeout):
-                raise socket.timeout
-            try:
-                return tls_context().wrap_socket(plain, server_hostname=self.host)
-            finally:
-                turn.release()
-
-    def send_command(self, *args: typing.Any, **options: typing.Any) -> None:
-        super().send_command(self._commands.get(args[0], args[0]), *args[1:], **options)
-
-
-class Redis(redis.Redis):
-    """Each request makes new objects, and redis-py 4 copies the parsers of all commands into each: a third of our CPU time."""
-
-    _USED = ("DEL", "EXISTS", "INFO", "PING", "SADD", "SCAN", "SENTINEL MASTER", "SENTINEL MASTERS", "SET", "SMEMBERS")
-    if hasattr(redis.Redis, "RESPONSE_CALLBACKS"):
-        RESPONSE_CALLBACKS = {command: redis.Redis.RESPONSE_CALLBACKS[command] for command in _USED}
-
-
-class ReusingPool(redis.ConnectionPool):
-    """Lends the process's idle connections to one operation, with that operation's timeout. A TLS handshake and a login for
-    every request would overload the servers."""
-
-    _idle: dict[tuple[str, int], list[Connection]] = {}
-
-    def make_connection(self) -> Connection:
-        options = self.connection_kwargs
-        try:
-            connection = self._idle[options["host"], options["port"]].pop()
-        except LookupError:
-            return super().make_connection()
-        connection.socket_timeout = connection.socket_connect_timeout = options["socket_timeout"]
-        connection._sock.settimeout(connection.socket_timeout)
-        connection._parser.on_connect(connection)  # the parser has its own copy of the timeout
-        return connection
-
-    def release(self, connection: Connection) -> None:
-        if connection._sock:
-            self._idle.setdefault((connection.host, connection.port), []).append(connection)
+def as_fields(words: list[str]) -> Reply:
+    return dict(zip(words[::2], words[1::2]))
 
 
 class KeptConnection:
@@ -130,7 +57,6 @@ class KeptConnection:
     or its server is read-only. It therefore goes on writing to a former primary that wakes up."""
 
     def __init__(self, connection: Connection, node: typing.Optional[str]) -> None:
-        connection.connect()
         self.node, self.is_open = node, True
         self._connection, self._awaits_reply = connection, False
 
@@ -138,32 +64,34 @@ class KeptConnection:
         try:
             if self._awaits_reply:
                 self._read(op)
-        except TimeoutError:
-            raise schism.Fail("client-blocked: the connection still waits for an earlier reply") from None
-        except redis.RedisError:
-            pass  # that call's outcome has been reported as unknown
+        except ERRORS:
+            # That call's outcome has been reported as unknown.
+            if self._awaits_reply:
+                raise schism.Fail("client-blocked: the connection still waits for an earlier reply") from None
 
     def call(self, op: schism.Op, *command: object) -> None:
         self._awaits_reply = True
         try:
-            self._connection.send_command(*command)
-        except redis.RedisError:
+            self._connection.set_timeout(op.timeout)
+            self._connection.send(*command)
+        except OSError:
             self._close()
             raise
         self._read(op)
 
     def _read(self, op: schism.Op) -> None:
+        if not self._connection.has_input(op.timeout):
+            raise TimeoutError("no reply")
+        self._awaits_reply = False
         try:
-            if not self._connection.can_read(op.timeout):
-                raise TimeoutError("no reply")
-            self._awaits_reply = False
-            self._connection.read_response()
-        except (redis.ConnectionError, redis.TimeoutError, redis.ReadOnlyError):
-            self._close()
+            self._connection.read()
+        except (OSError, ReplyError) as error:
+            if isinstance(error, OSError) or str(error).startswith(CLOSING_ERRORS):
+                self._close()
             raise
 
     def _close(self) -> None:
-        self._connection.disconnect()
+        self._connection.close()
         self.is_open = False
 
 
@@ -180,13 +108,15 @@ class Client:
         self._keeps_connection: typing.Optional[bool] = None
         self._kept: typing.Optional[KeptConnection] = None
 
-    def _connect(self, op: schism.Op, kind: str, node: typing.Optional[str], **address: object) -> redis.Redis:
+    def _server(self, kind: str, node: typing.Optional[str], **address: object) -> Server:
         options = self._servers[kind].get(node) or next(iter(self._servers[kind].values()))
         # A sentinel on a node of a role is known only by its host name.
-        options = {**options, "host": self._hosts.get(node, node), "socket_timeout": op.timeout, "retry": ONCE, **address}
-        # With a new connection, a request to an unreachable server is known to have had no effect.
-        pool = ReusingPool if SERVERS else redis.ConnectionPool
-        return Redis(connection_pool=pool(Connection, **options))
+        return Server(**{**options, "host": self._hosts.get(node, node), **address})
+
+    def _connect(self, op: schism.Op, kind: str, node: typing.Optional[str], **address: object) -> typing.ContextManager[Connection]:
+        # With a new connection, a request to an unreachable server is known to have had no effect. In a copy, a TLS handshake
+        # and a login for every request would overload the servers.
+        return borrow(self._server(kind, node, **address), op.timeout, is_reused=bool(SERVERS))
 
     def _node_at(self, host: str) -> typing.Optional[str]:
         return next((name for name, other in self._hosts.items() if other == host), None)
@@ -196,19 +126,19 @@ class Client:
         return node if node in sentinels else sentinels[list(self._hosts).index(node) % len(sentinels)]
 
     def _primary_seen_by(self, op: schism.Op, node: str) -> Reply:
-        sentinel = self._connect(op, "sentinel", self._sentinel_for(node))
-        if not self._name:
-            names = list(sentinel.sentinel_masters())
-            if len(names) != 1:
-                raise schism.Fail(f"unavailable: set `primary-name` in `[environment]` to one of {names}")
-            self._name = names[0]
-        return sentinel.sentinel_master(self._name)
+        with self._connect(op, "sentinel", self._sentinel_for(node)) as sentinel:
+            if not self._name:
+                names = [as_fields(group)["name"] for group in sentinel.call("SENTINEL", "MASTERS")]
+                if len(names) != 1:
+                    raise schism.Fail(f"unavailable: set `primary-name` in `[environment]` to one of {names}")
+                self._name = names[0]
+            return as_fields(sentinel.call("SENTINEL", "MASTER", self._name))
 
     def _ask_sentinel(self, op: schism.Op, node: str) -> tuple[str, int]:
         seen = self._primary_seen_by(op, node)
-        if seen["is_sdown"] or seen["is_odown"]:
-            raise MasterNotFoundError(f"the primary of {self._name} is down")
-        return seen["ip"], seen["port"]
+        if {"s_down", "o_down"} & set(seen["flags"].split(",")):
+            raise PrimaryIsDown(f"the primary of {self._name} is down")
+        return seen["ip"], int(seen["port"])
 
     def _find_primary(self, op: schism.Op) -> tuple[str, int]:
         """Asks the next sentinel too if one fails or is silent, because waiting for it could outlast a lease.
@@ -231,14 +161,14 @@ class Client:
     def _do(self, op, *command):
         """Asks a sentinel for the primary each time. What fails before that answers has sent nothing."""
         op.served_by()  # op.node is only the sentinel
-        try:
-            host, port = self._find_primary(op)
-            primary = self._connect(op, "redis", self._node_at(host), host=host, port=port).client()
-        except redis.RedisError as error:
-            raise schism.Fail(f"unreachable: {error}")
-        with primary:
-            answer = primary.execute_command(*command)
-            if answer and WAIT and primary.wait(WAIT, max(int(op.timeout * 500), 1)) < WAIT:
+        with contextlib.ExitStack() as stack:
+            try:
+                host, port = self._find_primary(op)
+                primary = stack.enter_context(self._connect(op, "redis", self._node_at(host), host=host, port=port))
+            except ERRORS as error:
+                raise schism.Fail(f"unreachable: {error}")
+            answer = primary.call(*command)
+            if answer and WAIT and primary.call("WAIT", WAIT, max(int(op.timeout * 500), 1)) < WAIT:
                 raise TimeoutError("too few replicas have it")
         if op.f != "final-read":  # each sentinel's final read must count by itself
             op.served_by(self._node_at(host))
@@ -252,9 +182,8 @@ class Client:
             try:
                 host, port = self._find_primary(op)
                 node = self._node_at(host)
-                options = self._connect(op, "redis", node, host=host, port=port).connection_pool.connection_kwargs
-                self._kept = KeptConnection(Connection(**options), node)
-            except redis.RedisError as error:
+                self._kept = KeptConnection(Connection(self._server("redis", node, host=host, port=port), op.timeout), node)
+            except ERRORS as error:
                 raise schism.Fail(f"unreachable: {error}") from error
         self._kept.call(op, *command)
         op.served_by(self._kept.node)
@@ -264,7 +193,7 @@ class Client:
             raise schism.Fail("not-held")
 
     def acquire(self, op):
-        self._ids[op.key] = str(uuid.uuid4())
+        self._ids[op.key] = os.urandom(16).hex()
         if not self._do(op, "SET", prefixed(op.key), self._ids[op.key], "NX", "PX", op.value["ttl_ms"]):
             raise schism.Fail("held")
 
@@ -289,52 +218,55 @@ class Client:
 
     def delete_prefix(self, op: schism.Op) -> int:
         address = self._primary_seen_by(op, op.node)
-        primary = self._connect(op, "redis", self._node_at(address["ip"]), host=address["ip"], port=address["port"])
-        return sum(primary.delete(key) for key in primary.scan_iter(starting_with(op.value), 1000))
+        with self._connect(op, "redis", self._node_at(address["ip"]), host=address["ip"], port=int(address["port"])) as primary:
+            return sum(primary.call("DEL", key) for key in primary.scan(starting_with(op.value)))
 
     def check_access(self, op: schism.Op) -> None:
         for kind, command in (("sentinel", ["PING"]), ("redis", ["EXISTS", prefixed("key")])):
             try:
-                self._connect(op, kind, op.node).execute_command(*command)
-            except (redis.AuthenticationError, redis.ResponseError) as error:
+                with self._connect(op, kind, op.node) as server:
+                    server.call(*command)
+            except ReplyError as error:
+                if str(error).startswith("LOADING"):
+                    raise
                 raise schism.Fail(f"unauthorized: check `{kind}-password`: {error}")
         try:
-            self._connect(op, "redis", op.node).info()
+            self._replication(op)
             self._primary_seen_by(op, op.node)
-        except redis.ResponseError as error:
+        except ReplyError as error:
             raise schism.Fail(f"unauthorized: finding the primary needs INFO, SENTINEL and the right `primary-name`: {error}")
 
     def replica_state(self, op: schism.Op) -> typing.Optional[Reply]:
         """Locks are left out, because each server expires them by its own clock."""
         if op.node not in self._servers["redis"]:
             return None
-        server = self._connect(op, "redis", op.node)
-        sets = server.scan_iter(starting_with(prefixed("")), 1000, _type="set")
-        return {"state": {f"{int(v)} in {key.decode()}": "present" for key in sets for v in server.smembers(key)}}
+        with self._connect(op, "redis", op.node) as server:
+            sets = server.scan(starting_with(prefixed("")), "TYPE", "set")
+            return {"state": {f"{int(v)} in {key}": "present" for key in sets for v in server.call("SMEMBERS", key)}}
 
     def _twins(self, op: schism.Op) -> list[str]:
         """The other sentinels that have this one's id, and whose messages it therefore takes for its own."""
+        ids = {}
         try:
-            ids = {
-                node: self._connect(op, "sentinel", node, socket_timeout=op.timeout / 4).execute_command("SENTINEL", "MYID")
-                for node in self._servers["sentinel"]
-            }
-        except redis.RedisError:
+            for node in self._servers["sentinel"]:
+                with borrow(self._server("sentinel", node), op.timeout / 4, is_reused=False) as sentinel:
+                    ids[node] = sentinel.call("SENTINEL", "MYID")
+        except ERRORS:
             return []
         return [node for node in ids if node != op.node and ids[node] == ids.get(op.node)]
 
     def _problems(self, op: schism.Op, own: Reply, seen: Reply) -> typing.Iterator[str]:
         """Why the node is not ready. Sentinels may know too many servers, such as a replaced pod at its old address."""
         replicas, sentinels = (len(self._servers[kind]) - 1 for kind in ("redis", "sentinel"))
-        if own and own.get("master_link_status") != "up" and own["connected_slaves"] < replicas:
+        if own and own.get("master_link_status") != "up" and int(own["connected_slaves"]) < replicas:
             is_replica = "master_host" in own
             yield "its link to the primary is down" if is_replica else f"{own['connected_slaves']} of {replicas} replicas are connected"
         if not seen:
             return
-        if seen["num-slaves"] < replicas:
+        if int(seen["num-slaves"]) < replicas:
             cause = "" if seen["runid"] else ", because it cannot reach the primary or is refused by it"
             yield f"its sentinel knows {seen['num-slaves']} of {replicas} replicas{cause}"
-        if seen["num-other-sentinels"] < sentinels:
+        if int(seen["num-other-sentinels"]) < sentinels:
             twins = " and ".join(self._twins(op)) if op.value else ""
             cause = twins and f", because it has the same `sentinel myid` as {twins}"
             yield f"its sentinel knows {seen['num-other-sentinels']} of {sentinels} other sentinels{cause}"
@@ -347,7 +279,7 @@ class Client:
 
     def _replication(self, op: schism.Op) -> Reply:
         """Parsing all of INFO for every poll would cost more CPU time than the servers need."""
-        with self._connect(op, "redis", op.node).client() as server:
+        with self._connect(op, "redis", op.node) as server:
             own = server.info("replication")
             return own if "master_host" in own else {**own, **server.info("server")}
 

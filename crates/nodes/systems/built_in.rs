@@ -26,7 +26,7 @@ const DEFINITIONS: &[BuiltIn] = &[
     definition!("conclave": "system.toml", "claims.toml"),
     definition!("etcd": "system.toml", "claims.toml", "account.py"),
     definition!("redis": "system.toml", "claims.toml", "account.py", "client.py", "recipes.py", "streams.py"),
-    definition!("redis-sentinel": "system.toml", "claims.toml", "account.py", "client.py"),
+    definition!("redis-sentinel": "system.toml", "claims.toml", "account.py", "client.py", "connection.py"),
     definition!("redis-cluster": "system.toml", "client.py"),
     definition!("zookeeper": "system.toml", "claims.toml", "account.py", "client.py", "recipes.py"),
     definition!("nats": "system.toml", "claims.toml", "admin.py", "client.py", "jetstream.py", "watches.py"),
