@@ -7,12 +7,6 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 // The layers, lowest first. Each imports only those before it, which `tests/import_cycles.py` checks.
-mod base;
-
-mod attached;
-mod check;
-
-// What to run.
 mod definitions;
 
 // One run.
@@ -33,11 +27,11 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 
-use base::output;
 use commands::cli::{Cli, Command, ConclaveCommand};
 use commands::{bench, cli, completion, exit_code_of};
 use records::result::Exit;
 use run::up::{self, control::Request};
+use support::output;
 
 fn main() -> ExitCode {
     // This process may be a sandbox or an agent, which must be dispatched before any thread exists.
@@ -80,7 +74,7 @@ fn main() -> ExitCode {
         Command::Up(args) => with_runtime_fallible(commands::up::up(&args)),
         Command::Exec(args) => {
             return block_on(commands::exec::exec(args))
-                .unwrap_or(base::error::FAILED)
+                .unwrap_or(support::error::FAILED)
                 .into();
         }
         Command::Fault { fault, control } => control_cluster(Request::Fault(fault), &control),
@@ -120,12 +114,12 @@ fn main() -> ExitCode {
             command,
         } => {
             let Err(error) = run::isolate::exec(&user, &read, &shared, &host, &command);
-            output::error(base::error::error_text(error));
-            return base::error::FAILED.into();
+            output::error(support::error::error_text(error));
+            return support::error::FAILED.into();
         }
         Command::FileAccount { address, appends } => {
             let Err(error) = run::file_account::serve(address, appends);
-            output::error(base::error::error_text(error));
+            output::error(support::error::error_text(error));
             Exit::Harness
         }
         Command::Mock { port, forward } => serve_on_node(run::mock::serve(port, forward)),
@@ -158,7 +152,7 @@ fn with_runtime(command: impl Future<Output = Exit>) -> Exit {
 fn serve_on_node(server: impl Future<Output = anyhow::Result<std::convert::Infallible>>) -> Exit {
     with_runtime(async {
         let Err(error) = server.await;
-        output::error(base::error::error_text(error));
+        output::error(support::error::error_text(error));
         Exit::Harness
     })
 }

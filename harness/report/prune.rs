@@ -10,6 +10,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use aho_corasick::AhoCorasick;
 use chrono::{DateTime, TimeDelta, Utc};
 
 use crate::regressions::{Record, rule};
@@ -33,8 +34,7 @@ pub fn prunable(
     now: DateTime<Utc>,
     read_other: impl Fn(&Path) -> Option<(Night, &'static [&'static str])>,
 ) -> io::Result<Vec<PathBuf>> {
-    let published = read_all_files(&results.join(PUBLISHED))?;
-    let mut prunable = Vec::new();
+    let mut candidates = Vec::new();
     for suite in folders(results) {
         if !is_suite(&suite) {
             continue;
@@ -74,14 +74,17 @@ pub fn prunable(
                 || baselines.contains(&night.name)
                 || may_run
                 || has_violation_or_unreadable_file(&night)
-                || is_cited_in_publications(&night, runs.iter().map(|it| dir.join(it)), &published)
                 || !has_only_generated_files(&dir, &runs, record_files))
             {
-                prunable.push(dir);
+                let names = names_of(&night, runs.iter().map(|it| dir.join(it)));
+                candidates.push((dir, names));
             }
         }
     }
-    Ok(prunable)
+    let names = BTreeSet::from_iter(candidates.iter().flat_map(|(_, names)| names));
+    let cited = cited_in(&results.join(PUBLISHED), &Vec::from_iter(names))?;
+    candidates.retain(|(_, names)| names.is_disjoint(&cited));
+    Ok(candidates.into_iter().map(|(dir, _)| dir).collect())
 }
 
 fn has_violation_or_unreadable_file(night: &Night) -> bool {
@@ -92,34 +95,37 @@ fn has_violation_or_unreadable_file(night: &Night) -> bool {
             .any(|run| is_violation(run.result.counts_as()))
 }
 
-/// Whether a published file mentions the suite run, one of its run ids or one of its digests.
-fn is_cited_in_publications(
-    night: &Night,
-    runs: impl Iterator<Item = PathBuf>,
-    published: &[String],
-) -> bool {
+/// The names by which a report may cite a suite run: its own, its run ids and its digests.
+fn names_of(night: &Night, runs: impl Iterator<Item = PathBuf>) -> BTreeSet<String> {
+    let mut names = BTreeSet::from([night.name.clone()]);
+    // The rows of a search or a sweep have its id.
+    names.extend(night.runs.first().map(|row| row.result.id.clone()));
     let results =
         runs.filter_map(|dir| RunResult::from_json(&read_file(&dir.join(RESULT)).ok()??).ok());
-    let names = results.flat_map(|it| it.digests.into_values().chain([it.id]));
-    // The rows of a search or a sweep have its id.
-    let mut names = names.chain(night.runs.first().map(|it| it.result.id.clone()));
-    let is_there = |name: &str| {
-        published
-            .iter()
-            .any(|text| !name.is_empty() && text.contains(name))
-    };
-    is_there(&night.name) || names.any(|name| is_there(&name))
+    for result in results {
+        names.extend(result.digests.into_values());
+        names.insert(result.id);
+    }
+    names.remove("");
+    names
 }
 
-fn read_all_files(dir: &Path) -> io::Result<Vec<String>> {
+/// Those of the names that a file below `dir` mentions. Each file is searched once.
+fn cited_in(dir: &Path, names: &[&String]) -> io::Result<BTreeSet<String>> {
+    let mut cited = BTreeSet::new();
     if !dir.try_exists()? {
-        return Ok(Vec::new());
+        return Ok(cited);
     }
-    let files = files_below(dir)?.into_iter().map(|it| dir.join(it));
-    files
-        .filter(|it| it.symlink_metadata().map_or(true, |it| it.is_file()))
-        .map(|it| Ok(String::from_utf8_lossy(&fs::read(it)?).into_owned()))
-        .collect()
+    let searcher = AhoCorasick::new(names).map_err(io::Error::other)?;
+    for file in files_below(dir)? {
+        let path = dir.join(file);
+        if path.symlink_metadata()?.is_file() {
+            for found in searcher.find_overlapping_iter(&fs::read(path)?) {
+                cited.insert(names[found.pattern()].clone());
+            }
+        }
+    }
+    Ok(cited)
 }
 
 #[cfg(test)]

@@ -20,8 +20,6 @@ use super::{
     CommandResult, harness_error, load_known, parse_time_limit, spec_error, usage_error,
     written_flags,
 };
-use crate::base::error::{Failure, error_text};
-use crate::base::{interrupt, output};
 use crate::definitions::application::Program;
 use crate::definitions::events::{further_stores, replicas};
 use crate::definitions::suite::split_version_unless_dir;
@@ -37,6 +35,8 @@ use crate::strategies::summary;
 use deployments::configuration::patch::check_destination;
 use deployments::configuration::{Configuration, NoteKind, commands_that_read, is_address};
 use privacy::arguments::encrypt_settings;
+use support::error::{Failure, error_text};
+use support::{interrupt, output};
 
 pub async fn assess(args: AssessArgs) -> CommandResult {
     let within = args

@@ -9,8 +9,6 @@ use records::result::Exit;
 use super::prepare::{SuiteSelection, run_suite};
 use super::violating_plan::ViolatingPlan;
 use super::{CommandResult, exact_error, parse_time_limit};
-use crate::base::interrupt::{self, Interrupt};
-use crate::base::output;
 use crate::commands::cli::{CaptureArgs, CustomCheckerArgs};
 use crate::definitions::backend;
 use crate::exact::capture::Capture;
@@ -18,6 +16,8 @@ use crate::exact::runner::ExactRunner;
 use crate::runner::progress::Progress;
 use crate::strategies::batch::Options;
 use crate::strategies::explore::record::Search;
+use support::interrupt::{self, Interrupt};
+use support::output;
 
 pub async fn capture(args: CaptureArgs) -> CommandResult {
     let captured = capture_run(&args, &interrupt::listen()).await?;

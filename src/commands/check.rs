@@ -16,12 +16,12 @@ use report::{printable, terminal};
 use serde_json::json;
 
 use super::usage_error;
-use crate::base::output;
-use crate::check::custom::{self, CustomChecker, CustomCheckers, Permission};
-use crate::check::{self, Limits};
 use crate::commands::cli::CheckArgs;
 use crate::run::error::error_in;
 use privacy::arguments::Arguments;
+use support::check::custom::{self, CustomChecker, CustomCheckers, Permission};
+use support::check::{self, Limits};
+use support::output;
 
 /// Formats a read error with the path of the history.
 fn describe_read_error(path: &Path, error: &history::Error) -> String {

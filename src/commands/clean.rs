@@ -3,8 +3,8 @@
 use records::result::Exit;
 
 use super::harness_error;
-use crate::base::output;
 use crate::commands::cli::CleanArgs;
+use support::output;
 
 /// Removes and lists the containers whose controller was killed.
 pub async fn clean(args: CleanArgs) -> Exit {

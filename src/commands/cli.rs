@@ -22,9 +22,9 @@ pub use self::exact::{CaptureArgs, ReplayArgs};
 pub use self::explore::ExploreArgs;
 pub use self::program::ProgramArgs;
 pub use self::sweep::SweepArgs;
-use crate::check::custom::Permission;
 use crate::commands::completion;
 use crate::runner::shards::ShardArgs;
+use support::check::custom::Permission;
 
 /// The hidden command that serves as the client in harness benchmarks.
 pub const ECHO_CLIENT: &str = "echo-client";

@@ -23,8 +23,6 @@ use self::command::ClientCommand;
 use self::session::{CheckResult, CheckSession};
 use self::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK};
 use super::{CommandResult, harness_error, usage_error};
-use crate::base::error::error_text;
-use crate::base::{interrupt, output};
 use crate::commands::cli::ClientTestArgs;
 use crate::definitions::backend;
 use crate::definitions::services::CLIENT_SERVICE;
@@ -36,6 +34,8 @@ use crate::run::deploy::{self, Layout, Observers};
 use crate::run::error::{error_in, not_ready, service_error};
 use crate::run::own_executable;
 use deployments::functions::missing_required_functions;
+use support::error::error_text;
+use support::{interrupt, output};
 
 /// The pseudo-workload that tests the client of a protected resource.
 const RESOURCE: &str = "resource";

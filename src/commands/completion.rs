@@ -9,11 +9,11 @@ use clap_complete::engine::{CompletionCandidate, PathCompleter, ValueCompleter};
 use clap_complete::env::{CompleteEnv, Shells};
 use records::result::Exit;
 
-use crate::base::output;
 use crate::commands::manual;
 use crate::definitions::backend;
 use crate::definitions::suite;
 use crate::definitions::suite::built_in::SUITES;
+use support::output;
 
 /// The environment variable with which a shell requests completions.
 const COMPLETE_VARIABLE: &str = "COMPLETE";

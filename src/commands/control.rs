@@ -6,10 +6,10 @@ use records::result::{Exit, FaultOutcome};
 use serde_json::json;
 
 use super::{CommandResult, harness_error, print_table, usage_error};
-use crate::base::output;
 use crate::commands::cli::ControlArgs;
 use crate::run::up::control::{Reply, Request};
 use crate::run::up::{self, Kind};
+use support::output;
 
 /// Sends a request, and prints the reply once the cluster has carried it out.
 pub async fn control(request: Request, args: &ControlArgs) -> CommandResult {

@@ -5,9 +5,9 @@ use std::fs;
 use records::result::Exit;
 
 use super::usage_error;
-use crate::base::output;
 use crate::commands::cli::{DocsArgs, SchemaOf};
 use crate::commands::manual::{PAGES, all_pages, generated_files};
+use support::output;
 
 /// Prints a page, lists all of them, or writes the generated ones.
 pub fn docs(args: &DocsArgs) -> Exit {

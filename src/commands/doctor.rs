@@ -16,10 +16,10 @@ use systems::look::{LookError, here};
 
 use self::backends::BackendStatus;
 use super::{CommandResult, harness_error};
-use crate::base::{interrupt, output};
 use crate::commands::cli::DoctorArgs;
 use crate::definitions::{backend, machines, suite};
 use crate::run::own_executable;
+use support::{interrupt, output};
 
 /// The time limit for a system to print its version.
 const WITHIN: Duration = Duration::from_secs(30);

@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::unix::OwnedWriteHalf;
 
-use crate::base::error::FAILED;
-use crate::base::output;
 use crate::commands::cli::ExecArgs;
 use crate::run::up::{self, Kind};
+use support::error::FAILED;
+use support::output;
 
 /// The exit code that a shell reports for a command killed by SIGPIPE.
 const BROKEN_PIPE: u8 = 141;

@@ -11,8 +11,6 @@ pub(in crate::commands) use self::discover::{control_cell, discover_workloads, p
 use super::cli::ExploreArgs;
 use super::prepare::HINT;
 use super::{CommandResult, capture, exact_error, parse_time_limit, usage_error, written_flags};
-use crate::base::error::Failure;
-use crate::base::{interrupt, output};
 use crate::strategies::explore::record::{SCHEMA, Search, Settings};
 use crate::strategies::explore::scheduler::{self, Limits};
 use crate::strategies::explore::space::{Selection, Space};
@@ -20,6 +18,8 @@ use crate::strategies::explore::{first_run, publish};
 use crate::strategies::summary;
 use crate::{exact, runner};
 use privacy::arguments::encrypt_settings;
+use support::error::Failure;
+use support::{interrupt, output};
 
 /// Runs or resumes a search, and prints its findings.
 pub async fn explore(args: ExploreArgs) -> CommandResult {

@@ -17,10 +17,10 @@ use tokio::process::Command;
 
 use self::contents::Contents;
 use super::{CommandResult, harness_error, usage_error};
-use crate::base::error::error_text;
-use crate::base::output;
 use crate::commands::cli::{ImageArgs, ImageWhat};
 use crate::definitions::backend::{KERNEL, KUBERNETES, VM, default_image_name, default_vm_image};
+use support::error::error_text;
+use support::output;
 
 /// The program that builds the root file system.
 const MMDEBSTRAP: &str = "mmdebstrap";

@@ -13,8 +13,6 @@ use systems::init::{self, Files, LANGUAGES, Language};
 use systems::scratch::Scratch;
 
 use super::usage_error;
-use crate::base::error::error_text;
-use crate::base::output;
 use crate::commands::cli::{InitArgs, WithheldArgs};
 use crate::definitions::events;
 use crate::definitions::suite::{self, built_in};
@@ -22,6 +20,8 @@ use deployments::compose;
 use deployments::configuration::SystemCopy;
 use deployments::configuration::{Configuration, Layout, is_address};
 use privacy::withheld::path_from_copy;
+use support::error::error_text;
+use support::output;
 
 const SUITE: &str = "suite.toml";
 /// The suites of built-in systems that have no built-in suite of the same name.

@@ -9,10 +9,10 @@ use systems::System;
 use systems::software::Installation;
 
 use super::{CommandResult, load_system, parse_params, read_suite, spec_error, usage_error};
-use crate::base::output;
 use crate::commands::cli::InstallArgs;
 use crate::definitions::install::{self, InstallError};
 use crate::run::preflight;
+use support::output;
 
 /// Installs everything that the arguments name, and prints the directories. Nothing is downloaded
 /// before all arguments have been checked.

@@ -9,10 +9,10 @@ use std::path::Path;
 use records::result::Exit;
 use report::terminal;
 
-use crate::base::output;
 use crate::commands::cli::{ListArgs, ListWhat};
 use crate::definitions::suite;
 use crate::definitions::suite::built_in::SUITES;
+use support::output;
 
 /// Prints a registry, or the details of the named item.
 pub fn list(args: &ListArgs) -> Exit {

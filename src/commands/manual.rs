@@ -141,6 +141,7 @@ pub static PAGES: &[Page] = pages! {
     }
     "evidence" {
         "track-record": "public bugs that schism reproduces",
+        "accuracy": "how often verdicts, assessments and copies are right",
         "performance": "throughput, checker speed and build time",
     }
     "internals" {

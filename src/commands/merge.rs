@@ -6,12 +6,12 @@ use report::night::merge;
 use report::regressions::ImpactTrends;
 
 use super::{harness_error, usage_error};
-use crate::base::error::Failure;
-use crate::base::output;
 use crate::commands::cli::MergeArgs;
 use crate::runner::progress;
 use crate::strategies::kinds::KINDS;
 use crate::strategies::summary::{self, GithubErrors};
+use support::error::Failure;
+use support::output;
 
 /// Merges the shards, writes the summary, and returns the exit code that a single run would have
 /// had.

@@ -50,10 +50,10 @@ use report::terminal;
 use systems::System;
 use systems::encryption::{self, KEY_VARIABLE};
 
-use crate::base::output;
 use crate::definitions::suite::{self, Suite};
 use crate::exact::error::ExactError;
 use privacy::arguments::encrypt_parameters;
+use support::output;
 
 /// The exit code of a command; `Err` if it stopped early, after printing the reason.
 pub type CommandResult = Result<Exit, Exit>;

@@ -4,11 +4,11 @@ use records::result::Exit;
 use serde_json::json;
 
 use super::CommandResult;
-use crate::base::{interrupt, output};
 use crate::commands::cli::PlanArgs;
 use crate::definitions::backend;
 use crate::definitions::suite::Cell;
 use crate::run::preflight;
+use support::{interrupt, output};
 
 /// Lists the cells with their ids, which depend only on the suite.
 pub async fn plan(args: &PlanArgs) -> CommandResult {

@@ -6,11 +6,11 @@ use records::result::Exit;
 
 use super::prepare::{SuiteSelection, load_runnable_suite, run_suite};
 use super::{CommandResult, harness_error, parse_duration_flag};
-use crate::base::{interrupt, output};
 use crate::commands::cli::PowerArgs;
 use crate::runner::progress::Progress;
 use crate::strategies::batch::Options;
 use crate::strategies::power::{MutationScore, MutationScores, with_seeded_bugs};
+use support::{interrupt, output};
 
 /// Runs the plans of a suite against seeded bugs, and reports which bugs they detect.
 pub async fn power(args: PowerArgs) -> CommandResult {

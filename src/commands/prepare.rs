@@ -8,9 +8,6 @@ use cluster::Backend;
 use records::result::Exit;
 
 use super::{harness_error, usage_error};
-use crate::base::error::Failure;
-use crate::base::interrupt::Interrupt;
-use crate::base::output;
 use crate::commands::cli::BackendArgs;
 use crate::definitions::suite::{self, Cell, Suite};
 use crate::definitions::{backend, machines};
@@ -20,6 +17,9 @@ use crate::run::preflight;
 use crate::runner::progress::Progress;
 use crate::strategies::batch::{self, Options};
 use crate::strategies::summary::{GithubErrors, Summary};
+use support::error::Failure;
+use support::interrupt::Interrupt;
+use support::output;
 
 /// The hint for a run that could not start.
 pub(super) const HINT: &str = "hint: `schism doctor` checks this host's prerequisites";

@@ -8,10 +8,10 @@ use records::results;
 use report::{plural, prune};
 
 use super::{harness_error, usage_error};
-use crate::base::output;
 use crate::commands::cli::PruneArgs;
 use crate::runner::store;
 use crate::strategies::kinds::{self, Kind};
+use support::output;
 
 /// Deletes and lists the prunable suite runs.
 pub fn prune(args: &PruneArgs) -> Exit {

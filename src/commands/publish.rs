@@ -2,10 +2,10 @@
 
 use records::result::Exit;
 
-use crate::base::error::Failure;
-use crate::base::output;
 use crate::commands::cli::{PublishArgs, VerifyArgs};
 use crate::publish::{self, Options};
+use support::error::Failure;
+use support::output;
 
 pub async fn publish(args: PublishArgs) -> Exit {
     let options = Options {

@@ -18,7 +18,6 @@ use super::adhoc::suite_for_cluster;
 use super::assess::input::names_system;
 use super::stack::Stack;
 use super::{CommandResult, usage_error};
-use crate::base::output;
 use crate::commands::cli::{Cli, RenderArgs, Scheduler};
 use crate::definitions::application::Program;
 use crate::runner::store::Record;
@@ -26,6 +25,7 @@ use crate::strategies::kinds::KINDS;
 use crate::strategies::servers::record::ServerSweep;
 use deployments::configuration::Configuration;
 use privacy::arguments::{Arguments, encrypt_settings};
+use support::output;
 
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");

@@ -8,15 +8,15 @@ use params::format_ns;
 use records::result::Exit;
 
 use super::exact_error;
-use crate::base::error::FAILED;
-use crate::base::error::error_text;
-use crate::base::{interrupt, output};
 use crate::commands::cli::ReplayArgs;
 use crate::exact::error::{ExactError, error_at};
 use crate::exact::record::{self, ExactRun};
 use crate::exact::replay::Replay;
 use crate::exact::{bundle, host};
 use crate::run::guest::mailbox::Inspection;
+use support::error::FAILED;
+use support::error::error_text;
+use support::{interrupt, output};
 
 /// Returns the exit code: with a command, that of the command.
 pub async fn replay(args: ReplayArgs) -> u8 {

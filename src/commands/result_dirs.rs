@@ -6,10 +6,10 @@ use anyhow::bail;
 use records::night::{NIGHT, Night, RESULT, find_dirs, folders};
 use records::results::{LATEST, is_night};
 
-use crate::base::output;
 use crate::publish::CENSUS;
 use crate::runner::progress::display_path;
 use crate::strategies::kinds::Kind;
+use support::output;
 
 /// Whether it is the directory of a suite run, a search, a sweep or an assessment.
 fn has_record(dir: &Path) -> bool {

@@ -9,8 +9,6 @@ use records::result::Exit;
 use super::prepare::{HINT, SuiteSelection, load_runnable_suite, run_suite, select_runnable_cells};
 use super::shrink::shrink_with_time_limit;
 use super::{CommandResult, exact_error, parse_duration_flag, written_flags};
-use crate::base::interrupt::Interrupt;
-use crate::base::{interrupt, output};
 use crate::commands::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
 use crate::definitions::suite::Suite;
 use crate::exact::runner::ExactRunner;
@@ -18,6 +16,8 @@ use crate::run::events::SuiteOutcome;
 use crate::runner::progress::Progress;
 use crate::strategies::batch::{self, Options};
 use crate::strategies::summary::GithubErrors;
+use support::interrupt::Interrupt;
+use support::{interrupt, output};
 
 /// The number of runs of the minimized plan of a new violation.
 const REPEAT_SMALLEST: usize = 5;

@@ -29,9 +29,9 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use crate::base::output;
 use crate::commands::cli::ServeArgs;
 use site::{Reply, Site};
+use support::output;
 
 /// The maximum number of pages rendered at once. Histories may be large, and a suite may be running
 /// on this host.

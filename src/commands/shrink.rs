@@ -10,9 +10,6 @@ use records::results::short_id;
 use super::prepare::{SuiteSelection, run_suite};
 use super::violating_plan::ViolatingPlan;
 use super::{CommandResult, usage_error};
-use crate::base::error::Failure;
-use crate::base::interrupt::{self, Interrupt};
-use crate::base::{cleanup, output};
 use crate::commands::cli::ShrinkArgs;
 use crate::definitions::suite::Cell;
 use crate::runner::progress::Progress;
@@ -21,6 +18,9 @@ use crate::runner::{AtDeadline, Parallelism, Runner};
 use crate::strategies::batch::Options;
 use crate::strategies::power::violation_time_ms;
 use crate::strategies::shrink::{Reproduction, describe_size, minimize};
+use support::error::Failure;
+use support::interrupt::{self, Interrupt};
+use support::{cleanup, output};
 
 /// A candidate plan gets this many times the runs that the original plan needed to reproduce the
 /// violation. An equally frequent violation is then missed one time in twenty (e⁻³).

@@ -9,12 +9,12 @@ use super::{
     CommandResult, adhoc, load_known, parse_duration_flag, parse_time_limit, spec_error,
     written_flags,
 };
-use crate::base::{interrupt, output};
 use crate::commands::cli::SweepArgs;
 use crate::runner;
 use crate::strategies::summary;
 use crate::strategies::sweep::{self, Options};
 use privacy::arguments::encrypt_settings;
+use support::{interrupt, output};
 
 pub async fn sweep(args: SweepArgs) -> CommandResult {
     if super::load_system(&args.system)?.events().is_some() {

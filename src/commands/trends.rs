@@ -9,10 +9,10 @@ use report::regressions::{ImpactTrends, terminal};
 use report::trends::signs;
 use report::{compare, printable};
 
-use crate::base::output;
 use crate::commands::cli::{CompareArgs, TrendsArgs};
 use crate::runner::progress::display_path;
 use crate::strategies::kinds;
+use support::output;
 
 /// Prints each cell's outcome in each suite run, and each violation with its first occurrence.
 pub fn trends(args: &TrendsArgs) -> Exit {

@@ -7,13 +7,13 @@ use tokio::sync::watch;
 use super::adhoc;
 use super::prepare::{self, HINT, SuiteSelection};
 use super::{CommandResult, harness_error, usage_error};
-use crate::base::{interrupt, output};
 use crate::commands::cli::UpArgs;
 use crate::definitions::suite::{self, Cell};
 use crate::run::events::Events;
 use crate::run::preflight;
 use crate::run::up::Listener;
 use crate::run::{self, RunSpec};
+use support::{interrupt, output};
 
 /// Runs a cluster until a signal stops it.
 pub async fn up(args: &UpArgs) -> CommandResult {

@@ -7,10 +7,10 @@ use records::result::Exit;
 
 use super::prepare::{SuiteSelection, load_runnable_suite};
 use super::usage_error;
-use crate::base::interrupt::Interrupt;
-use crate::base::output;
 use crate::commands::cli::CustomCheckerArgs;
 use crate::definitions::suite::{Cell, Checks, Suite};
+use support::interrupt::Interrupt;
+use support::output;
 
 pub(super) struct ViolatingPlan {
     /// The suite's settings, without cells.

@@ -22,10 +22,10 @@ use systems::System;
 use systems::software::patches::{Patch, SUFFIX, VARIABLE};
 use systems::software::{DIGESTS, ENVIRONMENT, Installation, Source};
 
-use crate::base::{cleanup, output};
 use digests::{Digests, sha256};
 pub use error::InstallError;
 use error::io_error_at;
+use support::{cleanup, output};
 use tools::Workspace;
 
 /// Installs a version, unless it is there. The error has the failure of each source.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use records::inventory::files_below;
 
-use crate::check::custom::stays_inside_base_dir;
+use support::check::custom::stays_inside_base_dir;
 
 /// A builder that stores neither owners nor dates.
 pub fn builder<W: io::Write>(to: W) -> tar::Builder<W> {

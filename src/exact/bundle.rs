@@ -13,8 +13,8 @@ use super::error::{ExactError, error_at};
 use super::host::Workshop;
 use super::image::{self, DISK, FILES, Image};
 use super::record::{ExactRun, HISTORY, JOB, RECORD, run_dir_in};
-use crate::base::output;
-use crate::base::sharing::consent;
+use support::output;
+use support::sharing::consent;
 
 const LEVEL: i32 = 6;
 const MIB: u64 = 1 << 20;

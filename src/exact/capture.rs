@@ -15,9 +15,9 @@ use super::image::Image;
 use super::job::{PackedJob, Task};
 use super::machine::{Launch, Order, Output, Status};
 use super::snapshot::Snapshot;
-use crate::base::output;
 use crate::run::RunSpec;
 use crate::run::guest::mailbox::{Branch, NEVER};
+use support::output;
 
 /// The branches of one run share its leader and its servers' random timeouts, so more gain little.
 const BRANCHES: u64 = 3;

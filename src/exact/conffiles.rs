@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use super::error::{ExactError, error_at};
 use super::host::{Workshop, cache_dir, is_plain_name, output_of};
-use crate::base::output;
 use crate::definitions::install;
+use support::output;
 
 /// The format of `dpkg-query` for the list that this module reads.
 pub const FORMAT: &str = "${Package}\n${Conffiles}\n";

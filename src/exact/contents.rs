@@ -14,9 +14,9 @@ use super::conffiles;
 use super::error::{ExactError, error_at};
 use super::host::output_of;
 use super::needs::Needs;
-use crate::base::sharing::installation::{Selection, Summary};
-use crate::base::sharing::kind::{Kind, is_hidden, is_version_control};
-use crate::base::sharing::staging::Entry;
+use support::sharing::installation::{Selection, Summary};
+use support::sharing::kind::{Kind, is_hidden, is_version_control};
+use support::sharing::staging::Entry;
 
 /// The path of this executable in the guest.
 pub const EXECUTABLE: &str = "/usr/local/bin/schism";

@@ -11,9 +11,9 @@ use super::archive;
 use super::contents::Manifest;
 use super::job::{self, PLAN, SETTINGS};
 use super::needs::words_of;
-use crate::base::sharing::consent::Request;
-use crate::base::sharing::installation::{mentions, strings_in};
-use crate::base::sharing::kind::{Kind, is_version_control};
+use support::sharing::consent::Request;
+use support::sharing::installation::{mentions, strings_in};
+use support::sharing::kind::{Kind, is_version_control};
 
 /// The file in a run's copy of a system that lists the original's hidden entries.
 const HIDDEN_LIST: &str = ".schism-hidden.json";

@@ -17,10 +17,10 @@ use nix::time::{ClockId, clock_settime};
 use super::archive;
 use super::contents::{EXECUTABLE, TOOLS};
 use super::job::{JOB_DIR, Job};
-use crate::base::output;
 use crate::run::guest::device;
 use crate::run::guest::device::Mailbox;
 use crate::run::guest::mailbox::{self, DATA_AT, EXIT_CODE, LOG, Word, phase};
+use support::output;
 
 /// The hidden subcommand of all processes in this module.
 const SUBCOMMAND: &str = "exact-guest";
@@ -48,7 +48,7 @@ pub fn dispatch() -> Option<ExitCode> {
     Some(
         result
             .map_err(output::error)
-            .unwrap_or(crate::base::error::FAILED)
+            .unwrap_or(support::error::FAILED)
             .into(),
     )
 }

@@ -3,7 +3,7 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use crate::base::output;
+use support::output;
 
 const PERIOD: Duration = Duration::from_secs(15);
 

@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use cluster::vm::{EMULATOR, MKE2FS, find_program};
 
 use super::error::{ExactError, error_at};
-use crate::base::{cleanup, output};
 use crate::definitions::backend::KERNEL;
+use support::{cleanup, output};
 
 const ON_DEBIAN: &str =
     "make the run on Debian, for example in a container; its bundle then replays with QEMU alone";

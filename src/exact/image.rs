@@ -14,8 +14,8 @@ use super::heartbeat;
 use super::host::{Workshop, cache_dir, cache_path, output_of};
 use super::kernel::{self, BUSYBOX, INITRD, KERNEL};
 use super::needs::Needs;
-use crate::base::output;
-use crate::base::sharing::staging::{Entry, create_dirs, stage};
+use support::output;
+use support::sharing::staging::{Entry, create_dirs, stage};
 
 pub const DISK: &str = "root.img";
 const MANIFEST: &str = "manifest.json";

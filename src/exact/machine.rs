@@ -29,10 +29,10 @@ use super::error::ExactError;
 use super::image::{DISK, Image};
 use super::job::PackedJob;
 use super::snapshot::{self, Snapshot};
-use crate::base::output;
 use crate::run::guest::mailbox::{
     self, Branch, DATA_AT, EXIT_CODE, Inspection, LOG, NEVER, RUN_DIR, Word, phase,
 };
+use support::output;
 
 const POLL: Duration = Duration::from_millis(25);
 const CONSOLE_BYTES_MAX: u64 = 16 << 20;

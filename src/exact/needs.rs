@@ -6,10 +6,10 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use crate::base::sharing::installation::{Usage, texts_for_nodes};
 use crate::definitions::suite::Cell;
 use crate::run::preflight::system_configurations;
 use crate::run::systems_with_copy_dirs;
+use support::sharing::installation::{Usage, texts_for_nodes};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Needs {

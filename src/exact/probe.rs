@@ -13,11 +13,11 @@ use super::host::cache_dir;
 use super::image::Image;
 use super::job::{CellJob, PackedJob, Task};
 use super::machine::{Launch, Order};
-use crate::base::interrupt::Interrupt;
-use crate::base::output;
 use crate::definitions::suite::{Cell, fresh_seed};
 use crate::run::guest::mailbox::{EXIT_CODE, LOG};
 use crate::run::systems_with_copy_dirs;
+use support::interrupt::Interrupt;
+use support::output;
 
 pub const UNDECLARED: &str = "the guest has only the programs of `packages` and `[software]`, and the files that \
     system parameters name; see `schism docs exact`";

@@ -13,9 +13,9 @@ use super::error::{ExactError, error_at};
 use super::host::{cache_dir, is_plain_name};
 use super::job::PackedJob;
 use super::machine::{Launch, Output};
-use crate::base::cleanup;
 use crate::run;
 use crate::run::guest::mailbox::{Branch, RUN_DIR};
+use support::cleanup;
 
 /// The version of the record, the machine, the mailbox and the bundle.
 pub const FORMAT: u32 = 1;

@@ -13,8 +13,8 @@ use super::job::PackedJob;
 use super::machine::{Launch, Order, Output};
 use super::record::{ExactRun, HISTORY, history_in};
 use super::snapshot::{self, Snapshot};
-use crate::base::{cleanup, output};
 use crate::run::guest::mailbox::{EXIT_CODE, Inspection, NEVER, STDERR, STDOUT};
+use support::{cleanup, output};
 
 /// QEMU's CPU time between two snapshots, which bounds the wait for a later inspection.
 const SNAPSHOT_EVERY: Duration = Duration::from_millis(3500);

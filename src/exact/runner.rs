@@ -18,12 +18,12 @@ use super::machine::{Launch, Order};
 use super::needs::Needs;
 use super::probe::{self, UNDECLARED};
 use super::record::{self, ExactRun};
-use crate::base::interrupt::Interrupt;
 use crate::definitions::backend;
 use crate::definitions::suite::Suite;
 use crate::run::events::CellEvent;
 use crate::run::guest::mailbox::LOG;
 use crate::run::{self, Abort, RunSpec, systems_with_copy_dirs};
+use support::interrupt::Interrupt;
 
 #[derive(Debug)]
 pub struct ExactRunner {

@@ -10,7 +10,7 @@ use records::results::digest_of;
 use super::error::{ExactError, error_at};
 use super::host::{cache_dir, qemu_version};
 use super::image::Image;
-use crate::base::{cleanup, output};
+use support::{cleanup, output};
 
 /// The number of runs whose snapshots are kept.
 const RUNS_KEPT: usize = 3;

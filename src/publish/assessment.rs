@@ -13,8 +13,6 @@ use super::evidence::Evidence;
 use super::publisher::{Copier, Publishable};
 use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier, recheck_runs};
-use crate::base::error::Failure;
-use crate::check::custom::Permission;
 use crate::runner::store;
 use crate::strategies::assess::method::run_to_repeat;
 use crate::strategies::assess::page::{linked_runs, published_pages};
@@ -22,6 +20,8 @@ use crate::strategies::assess::record::Assessment;
 use crate::strategies::assess::sample::Sample;
 use crate::strategies::pages::{About, write_pages};
 use deployments::configuration::NoteKind;
+use support::check::custom::Permission;
+use support::error::Failure;
 
 /// Whether the compressed history of a run has more bytes than this.
 fn exceeds(run: &Path, bytes_max: u64) -> bool {

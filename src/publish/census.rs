@@ -17,12 +17,12 @@ use records::results::is_suite;
 use super::publisher::{self, Options, Publishable, Publisher};
 use super::recheck::mismatch;
 use super::verifier::Verifier;
-use crate::base::error::{Failure, error_text};
 use crate::strategies::assess::comparison;
 use crate::strategies::assess::record::Assessment;
 use crate::strategies::pages::{About, write_pages};
 use crate::strategies::sweep::page::census;
 use crate::strategies::sweep::record::Sweep;
+use support::error::{Failure, error_text};
 
 pub const CENSUS: &str = "census.json";
 

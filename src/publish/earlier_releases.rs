@@ -11,11 +11,11 @@ use regex::Regex;
 use systems::System;
 use toml::{Table, Value};
 
-use crate::base::error::Failure;
 use crate::definitions::suite::table_of_plan;
 use privacy::arguments::{Arguments, is_harmless_parameter};
 use privacy::vocabulary::Vocabulary;
 use privacy::withheld::NOTICE;
+use support::error::Failure;
 
 const WRITE_AGAIN: &str =
     "If `schism init` wrote that system, write it again, or remove its secrets and its first line";

@@ -23,14 +23,14 @@ use records::result::Exit;
 pub use self::census::CENSUS;
 pub use self::publisher::Options;
 use self::verifier::Verifier;
-use crate::base::error::Failure;
-use crate::check::custom::Permission;
 use crate::strategies::assess::record::{ASSESSMENT, Assessment};
 use crate::strategies::explore::record::Search;
 use crate::strategies::explore::store::SEARCH;
 use crate::strategies::servers::record::{SERVERS, ServerSweep};
 use crate::strategies::sweep::record::Sweep;
 use crate::strategies::sweep::store::SWEEP;
+use support::check::custom::Permission;
+use support::error::Failure;
 
 /// Writes the report of what is in `dirs`, and returns its directory.
 pub async fn publish(dirs: &[PathBuf], options: &Options) -> Result<PathBuf, Failure> {

@@ -17,15 +17,15 @@ use super::earlier_releases;
 use super::evidence::{self, Evidence};
 use super::recheck::unconfirmed;
 use super::verifier::{Verifiable, Verifier};
-use crate::base::error::Failure;
-use crate::base::output;
-use crate::base::sharing::host_paths::HostPaths;
-use crate::base::sharing::logs::{self, Logs};
-use crate::base::sharing::payloads;
-use crate::base::sharing::runs::{self, Changes, Filter};
-use crate::check::custom::Permission;
 use crate::runner::store::{self, Record, copy_tree};
 use crate::strategies::pages::About;
+use support::check::custom::Permission;
+use support::error::Failure;
+use support::output;
+use support::sharing::host_paths::HostPaths;
+use support::sharing::logs::{self, Logs};
+use support::sharing::payloads;
+use support::sharing::runs::{self, Changes, Filter};
 
 pub struct Options {
     pub out: Option<PathBuf>,

@@ -15,11 +15,11 @@ use records::results;
 use report::published::{self, HISTORY, PublishedRun};
 use systems::System;
 
-use crate::base::error::Failure;
-use crate::check::custom::{self, Permission};
-use crate::check::{self, Limits};
 use crate::definitions::suite::table_of_plan;
 use crate::runner::cores;
+use support::check::custom::{self, Permission};
+use support::check::{self, Limits};
+use support::error::Failure;
 
 /// Each recheck holds a whole history in memory.
 const PARALLEL_MAX: usize = 8;

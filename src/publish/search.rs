@@ -10,14 +10,14 @@ use super::evidence::Evidence;
 use super::publisher::{Copier, Publishable};
 use super::recheck::{Rechecked, mismatch, unconfirmed};
 use super::verifier::{Verifiable, Verifier};
-use crate::base::error::Failure;
-use crate::base::sharing::runs;
 use crate::runner::store;
 use crate::strategies::explore::guarantees::Status;
 use crate::strategies::explore::observation::summarize;
 use crate::strategies::explore::publish;
 use crate::strategies::explore::record::{Search, Trial};
 use crate::strategies::explore::store::{RunLog, SEARCH};
+use support::error::Failure;
+use support::sharing::runs;
 
 fn kept(search: &Search) -> impl Iterator<Item = &Trial> {
     let all = search.trials.iter();

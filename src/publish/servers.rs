@@ -9,13 +9,13 @@ use super::evidence::Evidence;
 use super::publisher::{Copier, Publishable};
 use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier};
-use crate::base::error::Failure;
 use crate::definitions::suite::table_of_plan;
 use crate::runner::store;
 use crate::strategies::pages::write_pages;
 use crate::strategies::servers::measure::Stored;
 use crate::strategies::servers::page::pages;
 use crate::strategies::servers::record::{SERVERS, ServerSweep};
+use support::error::Failure;
 
 impl Verifiable for ServerSweep {
     const IS_ARCHIVED: bool = true;

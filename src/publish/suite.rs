@@ -13,7 +13,7 @@ use report::published::{
 use super::evidence::Evidence;
 use super::recheck::{Rechecked, mismatch, unconfirmed};
 use super::verifier::{Verifiable, Verifier};
-use crate::base::error::Failure;
+use support::error::Failure;
 
 struct SuiteReport {
     about: About,

@@ -17,13 +17,13 @@ use self::plan::{Plan, system_copy};
 use super::evidence::Evidence;
 use super::recheck::{Rechecked, mismatch, unconfirmed};
 use super::verifier::{Verifiable, Verifier};
-use crate::base::error::{Failure, error_text};
 use crate::strategies::pages::PAGES;
 use crate::strategies::sweep::record::{Case, CaseRun, Status, Sweep};
 use crate::strategies::sweep::status::known_entry;
 use crate::strategies::sweep::store::{self, SWEEP};
 use crate::strategies::sweep::table::describe_case;
 use crate::strategies::sweep::text::runs::Runs;
+use support::error::{Failure, error_text};
 
 impl Verifiable for Sweep {
     const IS_ARCHIVED: bool = true;

@@ -19,11 +19,11 @@ use tokio::task::JoinError;
 
 use super::evidence::Evidence;
 use super::recheck::{Rechecked, in_parallel, mismatch, recheck, unconfirmed};
-use crate::base::error::{Failure, error_text};
-use crate::base::output;
-use crate::check::custom::Permission;
 use crate::runner::store::{self, Record};
 use crate::strategies::pages::{About, PAGES, WRITTEN_BY};
+use support::check::custom::Permission;
+use support::error::{Failure, error_text};
+use support::output;
 
 /// A record that rests on runs.
 pub(super) trait Verifiable {

@@ -16,16 +16,16 @@ use records::result::Exit;
 use systems::System;
 
 use self::file::AttachFile;
-use crate::attached::kubernetes::AttachedPods;
-use crate::base::error::error_text;
+use support::attached::kubernetes::AttachedPods;
+use support::error::error_text;
 
 pub use self::safety::{ON_PODS, is_supported_on_pods, network_lack, risk_on_pods};
-use crate::attached::service::Service;
-use crate::attached::service::server_services;
-use crate::attached::target::AttachedCluster;
-use crate::base::output;
 use crate::definitions::machines;
 use crate::definitions::suite::{self, Cell, Suite, Volume, print_error};
+use support::attached::service::Service;
+use support::attached::service::server_services;
+use support::attached::target::AttachedCluster;
+use support::output;
 
 impl Cell {
     /// Whether schism does not start the node's services.

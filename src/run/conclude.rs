@@ -18,11 +18,11 @@ use super::context::RunContext;
 use super::host::HostHealth;
 use super::identify::SystemFacts;
 use super::journal::Journal;
-use crate::check::{self, custom};
 use crate::definitions::backend;
 use crate::run::environment;
 use crate::run::guest::checkpoint;
 use privacy::arguments::Arguments;
+use support::check::{self, custom};
 
 /// A run's history, if it has a readable one, and the results of its checkers.
 pub(super) struct CheckedHistory {

@@ -20,9 +20,9 @@ use super::conclude::CheckedHistory;
 use super::context::RunContext;
 use super::deploy::{self, NodeDefinition};
 use super::journal::Journal;
-use crate::base::error::error_text;
 use crate::definitions::services::CLIENT_SERVICE;
 use crate::run::events::CellEvent;
+use support::error::error_text;
 
 const HOOK_WITHIN: Duration = Duration::from_secs(10);
 /// The time limit of the stage, for a node that does not respond.

@@ -15,7 +15,7 @@ use super::observations::observer_event;
 use super::supervisor::Supervisor;
 use crate::definitions::services::CLIENT_SERVICE;
 
-use crate::attached::kubernetes::{ExitCause, ServiceChange};
+use support::attached::kubernetes::{ExitCause, ServiceChange};
 
 /// Tracks the services and client processes that exited or were killed.
 #[derive(Clone, Default)]

@@ -16,8 +16,8 @@ use checkers::{Budget, Checker, Law, Verdict, log_pattern};
 use history::clock::Clock;
 use tokio::sync::oneshot;
 
-use crate::check;
 use crate::definitions::suite::{Cell, Expect};
+use support::check;
 
 /// The minimum interval between checks.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -25,10 +25,10 @@ use workloads::generator::{Context, Generator, Invocation, Next, Outcome, RECONF
 use workloads::random::Seed;
 
 use self::keys::UsedKeys;
-use crate::base::error::error_text;
-use crate::check::process::{LINE_BYTES_MAX, Program, quote};
 use crate::definitions::suite::CellWorkload;
 use crate::run::clients::HELLO_WITHIN;
+use support::check::process::{LINE_BYTES_MAX, Program, quote};
+use support::error::error_text;
 
 /// How long a running program may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);

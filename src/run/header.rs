@@ -116,7 +116,7 @@ pub(super) fn history_header(
     }
     header.params = map;
     checkers::bounds::record(&mut header, cell.checks.checker_params.keys());
-    crate::check::custom::add_to_header(&mut header, &cell.checks.custom_checkers);
+    support::check::custom::add_to_header(&mut header, &cell.checks.custom_checkers);
     cell.checks.limits.add_to_header(&mut header);
     if !cell.further_workloads.is_empty() {
         WorkloadPart::record(&workload_parts(cell), &mut header);

@@ -11,20 +11,20 @@ use records::result::NodeInfo;
 use super::context::RunContext;
 use super::deploy::{self, NodeDefinition};
 use super::journal::Journal;
-use crate::attached::script::run_script;
 use crate::run::backend::client_uses_host_programs;
 use crate::run::events::CellEvent;
+use support::attached::script::run_script;
 
 /// The time limit of a probe. It is long because some programs must start a JVM first.
 const WITHIN: Duration = Duration::from_secs(20);
 /// Separates the version from the digests in the probe's output.
 const SEPARATOR: &str = "-- programs --";
 /// A script that prints the digests of a node's running executables and open JAR files, except for
-/// shells and schism.
+/// shells and schism, whose path is in `$own`.
 const DIGESTS: &str = r#"
 exes=$(readlink /proc/[0-9]*/exe)
 jars=$(readlink /proc/[0-9]*/fd/* | grep '\.jar$')
-printf '%s\n' "$exes" "$jars" | sort -u |
+printf '%s\n' "$exes" "$jars" | sort -u | grep -v -x -F -e "$own" |
     grep -v -E '^$|^/\.schism/|/(schism|sh|dash|bash|busybox|readlink)$| \(deleted\)$' |
     while read -r file; do sha256sum "$file"; done"#;
 
@@ -122,7 +122,9 @@ impl SystemFacts {
             .cell
             .system
             .package_digests_line(&run.cell.system_params);
-        let script = format!("(\n{line}\n)\necho '{SEPARATOR}'\n(\n{packages}\n){DIGESTS}");
+        let own = params::shell::quote(&exe);
+        let script =
+            format!("(\n{line}\n)\necho '{SEPARATOR}'\n(\n{packages}\n)\nown={own}{DIGESTS}");
         let output = run_on_first_server(run, cluster, &script, journal).await;
         let (version, programs) = output.split_once(SEPARATOR).unwrap_or((&output, ""));
         let implied = run.cell.system.implied_version(&run.cell.system_params);

@@ -22,8 +22,8 @@ use nix::errno::Errno;
 use nix::sched::{CloneFlags, unshare};
 
 use super::file_account::Connection;
-use crate::base::error::error_text;
-use crate::base::output;
+use support::error::error_text;
+use support::output;
 use visible::Visible;
 use workspace::Workspace;
 

@@ -5,8 +5,8 @@ use history::clock::Clock;
 use records::result::Stage;
 
 use super::context::RunContext;
-use crate::base::error::error_text;
 use crate::run::events::{CellEvent, CellEvents};
+use support::error::error_text;
 
 /// Why a run skips to its teardown.
 pub enum Abort {

@@ -24,12 +24,12 @@ use super::journal::{Abort, Journal, abort_in_stage};
 use super::recording::SharedState;
 use super::testbed::Testbed;
 use super::{deploy, secrets, system};
-use crate::base::error::error_text;
-use crate::base::output;
 use crate::run::up::control::{NodeStatus, Status};
 use crate::run::up::publish::Publisher;
 use crate::run::up::{self, Kind, Listener, session};
 use dispatcher::state::RunState;
+use support::error::error_text;
+use support::output;
 
 /// Keeps the cluster of a cell running until it is cancelled, and returns the violations and the
 /// errors of its stages. The nodes are only prepared for the cell's faults. `publish` is

@@ -31,11 +31,11 @@ use super::observations::observer_event;
 use super::observe::{self, Observer};
 use super::preflight::actions::action_call;
 use super::supervisor::Supervisor;
-use crate::attached::kubernetes::LivePods;
-use crate::base::error::error_text;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::Cell;
 pub use member_reads::LiveHistory;
+use support::attached::kubernetes::LivePods;
+use support::error::error_text;
 
 const POLL: Duration = Duration::from_millis(100);
 const REPLACEMENT_POLL: Duration = Duration::from_millis(500);

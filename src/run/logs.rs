@@ -27,11 +27,11 @@ use super::context::RunContext;
 use super::deploy::{self, Layout};
 use super::error::{error_in, service_error};
 use super::observations::observer_event;
-use crate::base::sharing::logs::EXIT_REASON;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::{Cell, VAULT};
 use expected::{ExpectedErrors, ExpectedKind};
 use last_output::LastOutput;
+use support::sharing::logs::EXIT_REASON;
 
 /// The time limit for reading one log.
 const READ_WITHIN: Duration = Duration::from_secs(20);

@@ -24,8 +24,8 @@ use serde_json::{Map, Value, json};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::accounts;
-use crate::base::error::error_text;
-use crate::base::output;
+use support::error::error_text;
+use support::output;
 
 const POLL: Duration = Duration::from_millis(50);
 /// The state of a listening socket in `/proc/net/tcp`.

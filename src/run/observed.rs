@@ -36,7 +36,6 @@ use super::context::RunContext;
 use super::deploy::{self, Layout, NodeDefinition};
 use super::error::not_ready;
 use super::exits::Exits;
-use crate::attached::kubernetes::LivePods;
 use crate::definitions::suite::Cell;
 use effects::AccountReader;
 pub use effects::{Trial, shape_of};
@@ -46,6 +45,7 @@ use log::POLL;
 pub(super) use merge::merge_observed;
 pub(super) use recovery::RecoveryCheck;
 use source::EventReader;
+use support::attached::kubernetes::LivePods;
 
 const SILENCE_HINT: &str = "check that the application has work, and that `[events]` prints each line at once (`python3 -u`, `sed -u`)";
 

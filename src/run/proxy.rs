@@ -14,7 +14,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::accounts;
-use crate::base::output;
+use support::output;
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// A server that freezes after it has accepted the connection never answers.

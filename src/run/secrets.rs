@@ -13,10 +13,10 @@ use super::context::RunContext;
 use super::guest::checkpoint;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::staging::Staging;
-use crate::base::output;
 use crate::definitions::application::DIRECTORY_LINK;
 use crate::definitions::suite::Cell;
 use privacy::hidden_files;
+use support::output;
 
 /// Commands that indicate that a service runs as another user, who needs access to its node's
 /// directory.

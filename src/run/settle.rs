@@ -21,9 +21,9 @@ use super::recording::Recording;
 use super::replicas::{Moment, read_replicas};
 use super::unready::Examiner;
 use super::workload::Healed;
-use crate::check;
 use dispatcher::drive::Driver;
 use dispatcher::leaders::LeaderTracker;
+use support::check;
 
 /// The interval at which rival leaders are checked.
 const RIVALS_EVERY: Duration = Duration::from_millis(200);

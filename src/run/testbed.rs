@@ -14,10 +14,10 @@ use super::identify::SystemFacts;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::logs::files;
 use super::{attached, deploy, secrets};
-use crate::attached::kubernetes::LivePods;
-use crate::base::cleanup;
-use crate::base::error::error_text;
 use crate::definitions::suite::Cell;
+use support::attached::kubernetes::LivePods;
+use support::cleanup;
+use support::error::error_text;
 
 const CLUSTER_WITHIN: Duration = Duration::from_secs(30);
 const MACHINES_WITHIN: Duration = Duration::from_secs(300);

@@ -23,8 +23,10 @@ const CLUSTER_EVERY: Duration = Duration::from_millis(1800);
 /// The period over which the load of restarting clusters is averaged, and the load that leaves room for one more.
 const RESTARTING_EVERY: Duration = Duration::from_secs(3);
 const RESTARTING_BUSY_PERCENT_MAX: u64 = 50;
-/// The time between the starts of two clusters whose times are measured.
-const MEASURING_EVERY: Duration = Duration::from_millis(1500);
+/// The CPU time between the starts of two clusters whose times are measured.
+const MEASURING_EVERY: Duration = Duration::from_secs(3);
+/// Their load decides how many of them run. This limit for each CPU only bounds those that are idle for a while.
+const MEASURED_CLUSTERS_PER_CPU: f64 = 16.0;
 const LANE_EVERY: Duration = Duration::from_millis(50);
 /// The mean number of runnable threads for each CPU at which no run starts on shared servers.
 const RUNNABLE_MAX: f64 = 3.0;
@@ -95,7 +97,8 @@ impl Capacity {
             Parallelism::Fixed(jobs) => [jobs as f64; 2],
             Parallelism::AtMost(jobs) => [by_memory.min(jobs as f64).min(in_quota * quota); 2],
             Parallelism::Adaptive => [at_first, at_most].map(|it| by_memory.min(it * cpus)),
-            Parallelism::Restarting | Parallelism::Measuring => [by_memory.min(at_most * cpus); 2],
+            Parallelism::Restarting => [by_memory.min(at_most * cpus); 2],
+            Parallelism::Measuring => [by_memory.min(MEASURED_CLUSTERS_PER_CPU * cpus); 2],
             Parallelism::Shared => [f64::INFINITY; 2],
         };
         Capacity {
@@ -133,7 +136,8 @@ impl Capacity {
             }
             Parallelism::Measuring => {
                 let before = self.sample;
-                let Some(load) = self.sample_load(MEASURING_EVERY, now) else {
+                let Some(load) = self.sample_load(MEASURING_EVERY.div_f64(self.cpus.max(2.0)), now)
+                else {
                     return running == 0;
                 };
                 self.forecast
@@ -261,6 +265,17 @@ mod tests {
             ];
             assert_eq!(kinds.map(limit), expected);
         }
+    }
+
+    #[test]
+    fn more_cores_start_measured_clusters_sooner() {
+        let admitted = |cpus| {
+            let mut capacity = Capacity::within(Cgroups::default(), Parallelism::Measuring);
+            (capacity.cpus, capacity.limit) = (cpus, 100.0);
+            let times = (1..=120).map(|step| step * SECOND / 20);
+            times.filter(|&now| capacity.admits(1, now)).count()
+        };
+        assert_eq!([2.0, 12.0].map(admitted), [4, 24]);
     }
 
     #[test]

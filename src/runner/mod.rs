@@ -38,11 +38,11 @@ use self::capacity::Capacity;
 pub use self::capacity::Parallelism;
 pub use self::host::{cores, covered_ns};
 use self::progress::StatusLine;
-use crate::base::interrupt::Interrupt;
 use crate::definitions::suite::{Cell, fresh_seed};
 use crate::exact::runner::ExactRunner;
 use crate::run::events::{CellEvent, Events};
 use crate::run::{self, RunSpec};
+use support::interrupt::Interrupt;
 
 const TICK: Duration = Duration::from_millis(50);
 /// How often the reports are rewritten while runs go on.

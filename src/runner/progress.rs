@@ -14,8 +14,8 @@ use records::result::{Exit, RunResult};
 use report::regressions::Record;
 use report::{Label, plural, terminal};
 
-use crate::base::output;
 use crate::run::events::{CellEvent, Event, Reporter};
+use support::output;
 
 /// The progress bars, if stderr is a terminal.
 static BARS: LazyLock<Option<MultiProgress>> =

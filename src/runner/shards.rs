@@ -10,7 +10,7 @@ use params::encrypted;
 use records::night::Shard;
 
 use super::store::{self, Head, Record};
-use crate::base::error::{Failure, error_text};
+use support::error::{Failure, error_text};
 
 /// The flags that every strategy has.
 #[derive(Debug, Clone, Default, Args)]

@@ -18,15 +18,15 @@ use report::regressions::{ImpactTrends, Record};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
 use super::power::{MutationScore, MutationScores};
-use crate::base::cleanup;
-use crate::base::error::{Failure, error_text};
-use crate::base::interrupt::Interrupt;
 use crate::definitions::suite::{Cell, Suite};
 use crate::exact::runner::ExactRunner;
 use crate::run::events::{CellEvent, Event, Events, SuiteOutcome};
 use crate::runner::shards::ShardArgs;
 use crate::runner::store::{self, Head};
 use crate::runner::{self, AtDeadline, Parallelism, Runner, Strategy, Task};
+use support::cleanup;
+use support::error::{Failure, error_text};
+use support::interrupt::Interrupt;
 
 /// The maximum number of runs of a cell whose expected violation has not occurred; a race may need
 /// several.

@@ -13,8 +13,8 @@ use super::rows::{Summarized, summarize};
 use super::servers::record::ServerSweep;
 use super::summary;
 use super::sweep::record::Sweep;
-use crate::base::error::{Failure, error_text};
 use crate::runner::store::{self, Head};
+use support::error::{Failure, error_text};
 
 pub const KINDS: &[Kind] = &[
     Kind::new::<Search>(),

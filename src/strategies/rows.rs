@@ -10,8 +10,8 @@ use chrono::DateTime;
 use records::night::{Night, Run, SuitePlan};
 use records::result::{Exit, Outcome, Property, RESULT_SCHEMA, RunResult, SystemInfo};
 
-use crate::base::error::Failure;
 use crate::runner::store::Record;
+use support::error::Failure;
 
 /// What the commands on stored results need from a strategy.
 pub trait Summarized: Record {

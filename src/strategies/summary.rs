@@ -12,9 +12,9 @@ use report::trends::{NIGHTS_SHOWN, Trends};
 
 use super::kinds;
 use super::rows::{Summarized, summarize};
-use crate::base::output;
 use crate::run::events::{CellEvent, Event, Reporter};
 use crate::runner::store::{self, Head};
+use support::output;
 
 /// The reporter that writes the summary files when a suite ends.
 pub struct Summary;

@@ -4,7 +4,6 @@ use deployments::configuration::{Condition, Note, NoteKind};
 use records::result::Exit;
 
 use super::input::Input;
-use crate::base::error::error_text;
 use crate::commands::cli::AssessArgs;
 use crate::commands::explore::probe;
 use crate::commands::{harness_error, usage_error};
@@ -14,6 +13,7 @@ use crate::run::preflight;
 use crate::strategies::assess::record::{Application, EventResult};
 use crate::strategies::assess::risks::RUNS;
 use crate::strategies::assess::subject::{Modification, Subject};
+use support::error::error_text;
 
 const ATTACHED_LOSS: &str = "With `--attach`, a lost server or zone is only a killed process, which resets its \
     connections. A host that fails is silent, and may take as long to replace as a frozen leader. Assess a copy of the \

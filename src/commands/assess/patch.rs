@@ -4,11 +4,11 @@ use std::path::Path;
 
 use params::shell;
 
-use crate::base::output;
 use crate::runner::progress::say;
 use crate::strategies::assess::record::Assessment;
 use crate::strategies::assess::subject::Subject;
 use deployments::configuration::Change;
+use support::output;
 
 pub fn write(
     path: &Path,

@@ -137,9 +137,9 @@ pub async fn read(
             input.notes.extend(differences(described, &version));
         }
     }
-    let has_accounts =
+    let reads_accounts =
         program.has_mocks() || (stores.iter()).any(|store| store.system.account_hook().is_some());
-    if program.has_unnamed_units() && !has_accounts {
+    if program.has_unnamed_units() && !reads_accounts {
         input.notes.push(Note::new(NoteKind::Limit, UNNAMED_UNITS));
     }
     input.system = dir.display().to_string();

@@ -20,12 +20,12 @@ use tokio::sync::{mpsc, watch};
 use workloads::Setup;
 use workloads::generator::Generator;
 
-use crate::base::output;
 use crate::run::clients;
 use crate::run::error::error_in;
 use crate::run::{deploy, own_executable};
 use dispatcher::drive::{self, Driver};
 use dispatcher::recorder::Recorder;
+use support::output;
 
 /// The number of client threads, and so of concurrent operations, over all clients.
 const THREADS: usize = 1000;

@@ -2,7 +2,7 @@
 
 use cluster::bench::{self, Effort};
 
-use crate::base::output;
+use support::output;
 
 /// Runs the benchmark and prints the results.
 pub async fn measure() -> anyhow::Result<()> {

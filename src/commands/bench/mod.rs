@@ -6,9 +6,9 @@ pub mod startup;
 
 use records::result::Exit;
 
-use crate::base::error::Failure;
 use crate::commands::cli::{BenchArgs, BenchWhat};
 use crate::commands::exit_code_of;
+use support::error::Failure;
 
 /// Runs the selected benchmark and prints the results.
 pub async fn bench(args: BenchArgs) -> Exit {

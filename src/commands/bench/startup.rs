@@ -7,8 +7,8 @@ use anyhow::anyhow;
 use records::result::RunResult;
 use records::results::wall_clock;
 
-use crate::base::error::Failure;
-use crate::base::output;
+use support::error::Failure;
+use support::output;
 
 const SUITE: &str = r#"
 name = "startup"

@@ -22,11 +22,11 @@ use workloads::client_checks::{Request, call};
 use super::mock_server::{Behavior, MockServer};
 use super::session::CheckResult;
 use super::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, TIMEOUT};
-use crate::base::output;
 use crate::commands::cli::ClientTestArgs;
 use crate::definitions::suite::Cell;
 use deployments::functions::missing_required_functions;
 use privacy::arguments::Arguments;
+use support::output;
 
 /// The only system that can be started without a definition or an installation.
 pub(super) const REAL_SYSTEM: &str = "conclave";

@@ -7,9 +7,9 @@ use workloads::client_checks::ClientChecks;
 
 use super::session::{CheckSession, describe_response};
 use super::timeouts::{SHORT_TIMEOUT, SLACK, TIMEOUT};
-use crate::base::error::error_text;
 use crate::run::client_session::{Request, Response};
 use crate::run::replicas::ReplicaState;
+use support::error::error_text;
 
 impl CheckSession<'_> {
     /// Checks the form of a server's state and, if the workload stores its updates, that the state

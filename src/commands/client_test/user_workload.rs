@@ -17,11 +17,11 @@ use workloads::{Driver, Setup, Step, Workload};
 
 use super::session::{CheckSession, describe_response};
 use super::timeouts::{SLACK, TIMEOUT};
-use crate::base::error::error_text;
-use crate::check::{self, Limits, custom};
 use crate::definitions::suite::{Cell, CellWorkload, find_user_workload, model_checker};
 use crate::run::client_session::{CallError, Request, Response, complete_operation};
 use crate::run::generator_program::GeneratorProgram;
+use support::check::{self, Limits, custom};
+use support::error::error_text;
 
 /// The number of operations, and the time in nanoseconds, after which the workload stops.
 const OPERATIONS: usize = 200;

@@ -3,10 +3,10 @@
 use records::result::Exit;
 use serde_json::{Value, json};
 
-use crate::base::interrupt::Interrupt;
-use crate::base::output;
 use crate::commands::{CommandResult, exact_error};
 use crate::exact::{host, stress};
+use support::interrupt::Interrupt;
+use support::output;
 
 pub fn prerequisites_as_json() -> Value {
     match host::check_prerequisites() {

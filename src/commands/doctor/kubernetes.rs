@@ -8,15 +8,15 @@ use params::Params;
 use records::result::Exit;
 use serde_json::json;
 
-use crate::attached::kubernetes::PodTraits;
-use crate::attached::script::run_script;
-use crate::base::error::error_text;
-use crate::base::output;
 use crate::commands::adhoc::suite_for_cluster;
 use crate::commands::{CommandResult, harness_error, spec_error};
 use crate::run::attach::inspect::check_netem;
 use crate::run::attach::{self, FoundPods, ON_PODS};
 use crate::run::deploy::cluster_spec;
+use support::attached::kubernetes::PodTraits;
+use support::attached::script::run_script;
+use support::error::error_text;
+use support::output;
 
 /// A table that belongs to a process, as the link faults need one.
 const NFT_CHECK: &str = "nft 'add table inet schism_doctor { flags owner; }'";

@@ -11,8 +11,6 @@ use records::result::Exit;
 use systems::ValueRange;
 use workloads::Workload;
 
-use crate::base::error::error_text;
-use crate::base::output;
 use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, system_key};
 use crate::commands::cli::{CellArgs, ExploreArgs};
 use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
@@ -31,6 +29,8 @@ use crate::strategies::set_aside::check_documented;
 use crate::strategies::workload_choice::WorkloadChoice;
 use deployments::functions::find_param_avoiding_missing_functions;
 use deployments::functions::missing_workload_functions;
+use support::error::error_text;
+use support::output;
 
 const ALL: &str = "all";
 const NONE: &str = "none";

@@ -9,9 +9,6 @@ use std::time::Duration;
 use cluster::Backend;
 use records::results::{read_result, short_id};
 
-use crate::base::error::Failure;
-use crate::base::interrupt::Interrupt;
-use crate::base::output;
 use crate::definitions::suite::Cell;
 use crate::runner::shards::ShardArgs;
 use crate::runner::store::{self, copy_tree};
@@ -23,6 +20,9 @@ use crate::strategies::explore::store::RunLog;
 use crate::strategies::sweep;
 use crate::strategies::sweep::record::Sweep;
 use crate::strategies::sweep::text::wording;
+use support::error::Failure;
+use support::interrupt::Interrupt;
+use support::output;
 
 /// A shorter search has no sweep.
 const WITHIN_MIN: Duration = Duration::from_secs(120);

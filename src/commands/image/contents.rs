@@ -11,9 +11,9 @@ use params::shell;
 use systems::System;
 use systems::software::IN_IMAGES;
 
-use crate::base::sharing::consent;
-use crate::base::sharing::installation::{Selection, Usage};
-use crate::base::sharing::staging::stage;
+use support::sharing::consent;
+use support::sharing::installation::{Selection, Usage};
+use support::sharing::staging::stage;
 
 pub(super) struct Contents {
     pub packages: Vec<String>,

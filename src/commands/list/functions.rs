@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use cluster::go::GoProgram;
 use records::result::Exit;
 
-use crate::base::output;
 use crate::commands::{CommandResult, load_system, spec_error, usage_error};
+use support::output;
 
 /// `name` is a file, a program on the `PATH`, or a system whose installation has Go programs.
 pub(super) fn list(name: Option<&str>) -> CommandResult {

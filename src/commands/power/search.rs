@@ -8,13 +8,13 @@ use params::format_ns;
 use records::result::{Exit, Outcome, RunResult};
 use tokio::time::Instant;
 
-use crate::base::interrupt::Interrupt;
-use crate::base::output;
 use crate::commands::prepare::run_suite;
 use crate::commands::{CommandResult, print_table};
 use crate::definitions::suite::{Cell, Suite};
 use crate::runner::progress::Progress;
 use crate::strategies::batch::Options;
+use support::interrupt::Interrupt;
+use support::output;
 
 #[derive(Default)]
 struct BugProgress {

@@ -6,9 +6,6 @@ use records::result::Exit;
 use records::results::{short_id, wall_clock};
 use toml::Table;
 
-use crate::base::error::Failure;
-use crate::base::interrupt::{self, Interrupt};
-use crate::base::output;
 use crate::commands::adhoc::suite_for_cluster;
 use crate::commands::cli::{ExploreArgs, SweepArgs};
 use crate::commands::explore::{discover_workloads, probe};
@@ -30,6 +27,9 @@ use crate::strategies::servers::record::SweptWorkload;
 use crate::strategies::servers::record::{Activity, ServerSweep};
 use crate::strategies::servers::{page, scheduler};
 use crate::strategies::summary;
+use support::error::Failure;
+use support::interrupt::{self, Interrupt};
+use support::output;
 
 /// The directory that keeps a first run that failed.
 const FIRST_RUN: &str = "first-run";

@@ -347,7 +347,7 @@ mod tests {
                 "conflict",
             ),
         ] {
-            let error = crate::base::error::error_text(patched(patches).unwrap_err());
+            let error = support::error::error_text(patched(patches).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::error::{InstallError, io_error_at};
-use crate::base::output;
+use support::output;
 
 /// The number of output lines in an error.
 const ERROR_LINES: usize = 8;

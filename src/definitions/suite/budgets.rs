@@ -7,7 +7,7 @@ use params::format_ns;
 use serde_json::Value;
 
 use super::Cell;
-use crate::check::parts::sees_all_workloads;
+use support::check::parts::sees_all_workloads;
 
 /// The operations per second that are assumed for `rate = 0`.
 const UNLIMITED_RATE: u64 = 20_000;

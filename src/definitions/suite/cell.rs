@@ -17,7 +17,7 @@ use super::schedule::Schedule;
 use super::workloads::CellWorkload;
 use super::zones::Zones;
 use super::{Expect, Warning};
-use crate::attached::target::AttachedCluster;
+use support::attached::target::AttachedCluster;
 
 /// One test, with every setting resolved.
 #[derive(Clone)]
@@ -113,9 +113,9 @@ pub struct Checks {
     /// Functions and faults that must occur, in addition to every planned fault.
     pub required: Option<Vec<String>>,
     pub checker_params: Map<String, Value>,
-    pub custom_checkers: crate::check::custom::CustomCheckers,
+    pub custom_checkers: support::check::custom::CustomCheckers,
     /// The budgets of each checker.
-    pub limits: crate::check::Limits,
+    pub limits: support::check::Limits,
 }
 
 impl std::fmt::Debug for Cell {

@@ -13,11 +13,11 @@ use super::Cell;
 use super::context::{SuiteResolver, is_valid_name};
 use super::raw::RawParams;
 use super::user_workloads::find_user_workload;
-use crate::base::error::error_text;
-use crate::base::sharing::kind::is_hidden;
-use crate::check::Limits;
-use crate::check::custom::{CustomChecker, CustomCheckers, stays_inside_base_dir};
 use privacy::arguments::Arguments;
+use support::check::Limits;
+use support::check::custom::{CustomChecker, CustomCheckers, stays_inside_base_dir};
+use support::error::error_text;
+use support::sharing::kind::is_hidden;
 
 /// The size limit of a checker's file. Every plan and history stores a copy.
 const FILE_BYTES_MAX: u64 = 256 << 10;

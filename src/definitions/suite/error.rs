@@ -35,6 +35,6 @@ pub fn render(error: &SpecError, styled: bool) -> String {
 
 /// Prints the error to standard error, styled on a terminal, and returns the usage exit code.
 pub fn print_error(error: SpecError) -> Exit {
-    crate::base::output::eprintln(render(&error, std::io::stderr().is_terminal()));
+    support::output::eprintln(render(&error, std::io::stderr().is_terminal()));
     Exit::Usage
 }

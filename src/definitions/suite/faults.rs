@@ -14,10 +14,10 @@ use super::raw::{RawCell, RawFault, RawFaultNames, RawRandom};
 use super::schedule::DerivedTimes;
 use super::usage::SettingUsage;
 use super::{Cell, VAULT, fields};
-use crate::base::error::error_text;
 use crate::definitions::services::CLIENT_SERVICE;
 use crate::definitions::services::service_names;
 use privacy::arguments::encrypt_parameters;
+use support::error::error_text;
 
 impl SuiteResolver<'_> {
     /// Resolves and validates each fault, with errors at its entry, and then the plan as a whole.

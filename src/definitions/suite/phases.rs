@@ -17,7 +17,7 @@ use super::Cell;
 use super::context::{SuiteResolver, toml_to_json};
 use super::raw::{Names, RawCell, RawParams};
 use super::workloads::split_params;
-use crate::base::error::error_text;
+use support::error::error_text;
 
 /// How long a step may wait by default, in nanoseconds.
 const WITHIN_NS: u64 = 60_000_000_000;

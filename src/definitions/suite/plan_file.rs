@@ -10,8 +10,8 @@ use systems::System;
 use toml::Table;
 
 use super::{Cell, Checks, ClusterSetup, UserCommand};
-use crate::check::Limits;
 use crate::definitions::backend;
+use support::check::Limits;
 
 impl Cell {
     /// A digest of the plan that ignores its names, seed and known violations.

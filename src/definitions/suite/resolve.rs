@@ -17,10 +17,10 @@ use super::schedule::Schedule;
 use super::usage::SettingUsage;
 use super::workloads::split_params;
 use super::{Cell, Checks, ClusterSetup, NemesisPlan, Suite, Times, VAULT, fields};
-use crate::base::error::error_text;
-use crate::check::Limits;
 use crate::definitions::backend;
 use privacy::arguments::encrypt_parameters;
+use support::check::Limits;
+use support::error::error_text;
 
 impl SuiteResolver<'_> {
     /// Looks up a system by its name or by its directory relative to the spec, and applies `@VERSION`.

@@ -23,8 +23,8 @@ use super::context::{SuiteResolver, is_valid_name};
 use super::raw::{Names, RawCell};
 use super::spec::Location;
 use super::{Cell, FaultEntry};
-use crate::base::error::error_text;
 use crate::definitions::services::STATUS;
+use support::error::error_text;
 
 const CATALOGUE: &str = include_str!("../../../nemeses/scenarios.toml");
 

@@ -14,7 +14,7 @@ pub use self::table::Zones;
 use super::Cell;
 use super::context::{SuiteResolver, system_tables};
 use super::raw::RawCell;
-use crate::base::error::error_text;
+use support::error::error_text;
 
 #[derive(Deserialize)]
 struct RawTables {

@@ -7,7 +7,6 @@ use records::result::Exit;
 use tokio::sync::watch;
 
 use super::OUTPUT_DIR;
-use crate::base::output;
 use crate::exact::job::{CellJob, Job, Task};
 use crate::exact::probe::UNDECLARED;
 use crate::exact::stress;
@@ -17,6 +16,7 @@ use crate::run::guest::device::Mailbox;
 use crate::run::guest::mailbox::{RUN_DIR, STDOUT, Word};
 use crate::run::preflight;
 use crate::run::{self, RunSpec};
+use support::output;
 
 pub fn main() -> io::Result<u8> {
     let job = Job::read()?;

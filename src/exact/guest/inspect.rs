@@ -10,7 +10,6 @@ use std::thread;
 use std::time::Duration;
 
 use super::{OUTPUT_DIR, SUBCOMMAND, guest_command};
-use crate::base::output;
 use crate::exact::archive;
 use crate::exact::contents::EXECUTABLE;
 use crate::exact::job::{Job, Task};
@@ -19,6 +18,7 @@ use crate::run::guest::device::Mailbox;
 use crate::run::guest::mailbox::{
     EXIT_CODE, INSPECTION_AT, Inspection, RUN_DIR, STDERR, STDOUT, Word,
 };
+use support::output;
 
 const POLL: Duration = Duration::from_millis(10);
 /// The time limit of a command, in polls.

@@ -17,16 +17,16 @@ use report::{plural, printable};
 use serde::de::DeserializeOwned;
 use systems::scratch::Scratch;
 
-use crate::base::error::Failure;
-use crate::base::output;
-use crate::base::sharing::logs::{self, Logs};
-use crate::base::sharing::payloads;
-use crate::base::sharing::runs::{Changes, Filter, copy_files, public_history};
 use crate::publish::earlier_releases;
 use crate::publish::evidence;
 use crate::publish::publisher::Options;
 use crate::publish::publisher::{host_paths, not_written_by_schism};
 use crate::publish::recheck::{Rechecked, in_parallel, recheck, unconfirmed};
+use support::error::Failure;
+use support::output;
+use support::sharing::logs::{self, Logs};
+use support::sharing::payloads;
+use support::sharing::runs::{Changes, Filter, copy_files, public_history};
 
 /// Runs with their directories.
 type Sources = Vec<(PathBuf, RunResult)>;

@@ -14,14 +14,14 @@ use report::published::{self, HISTORY};
 
 use super::plan::system_copy;
 use super::{LONE_SHARD, is_partial};
-use crate::base::error::Failure;
-use crate::base::sharing::runs::copy_files;
 use crate::publish::evidence::Evidence;
 use crate::publish::publisher::{Copier, Publishable};
 use crate::strategies::pages::write_pages;
 use crate::strategies::sweep::record::{CaseRun, Status, Sweep};
 use crate::strategies::sweep::store::{self, SWEEP};
 use crate::strategies::sweep::text::runs::Runs;
+use support::error::Failure;
+use support::sharing::runs::copy_files;
 
 impl Publishable for Sweep {
     fn check_publishable(&self) -> Result<(), Failure> {

@@ -5,14 +5,14 @@ use records::result::Exit;
 use records::{inventory, results};
 use serde_json::json;
 
-use crate::base::error::Failure;
-use crate::check::custom::Permission;
 use crate::publish::recheck::recheck;
 use crate::publish::{Options, evidence};
 use crate::strategies::sweep::findings::tests::sweep_of;
 use crate::strategies::sweep::record::{Status, Sweep};
 use crate::strategies::sweep::status::tests::result_of;
 use crate::strategies::sweep::store;
+use support::check::custom::Permission;
+use support::error::Failure;
 
 const PLAN: &str = r#"[[cell]]
 system = "./db"

@@ -15,14 +15,14 @@ use systems::System;
 use systems::secrets::Exposure;
 use toml::Spanned;
 
-use crate::attached::health::HealthCheck;
-use crate::attached::kubernetes::{AttachedPods, PodSelection};
-use crate::attached::service::{RawService, Service};
-use crate::attached::target::AttachedCluster;
-use crate::base::error::error_text;
 use crate::definitions::machines::{hosts_of, read_toml_with_source};
 use crate::definitions::suite::Cell;
 use privacy::arguments::encrypt_parameters;
+use support::attached::health::HealthCheck;
+use support::attached::kubernetes::{AttachedPods, PodSelection};
+use support::attached::service::{RawService, Service};
+use support::attached::target::AttachedCluster;
+use support::error::error_text;
 
 type RawServices = BTreeMap<Spanned<String>, RawService>;
 

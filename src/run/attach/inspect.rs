@@ -15,15 +15,15 @@ use systems::scratch::Scratch;
 
 use self::client::{check_access, check_client};
 use super::safety::removes_pods;
-use crate::attached::kubernetes::{LivePods, PodTraits};
-use crate::attached::script::{COMMAND_WITHIN, run_script};
-use crate::attached::service::{Service, StatedPort};
-use crate::attached::target::AttachedCluster;
-use crate::base::error::{Failure, error_text};
-use crate::base::output;
 use crate::definitions::machines::hosts_of;
 use crate::definitions::suite::{Cell, Suite};
 use crate::run::deploy::{self, Layout};
+use support::attached::kubernetes::{LivePods, PodTraits};
+use support::attached::script::{COMMAND_WITHIN, run_script};
+use support::attached::service::{Service, StatedPort};
+use support::attached::target::AttachedCluster;
+use support::error::{Failure, error_text};
+use support::output;
 
 /// Checks the hosts' markers, the services, the client and the health command.
 pub(super) async fn check_cluster_is_attachable(

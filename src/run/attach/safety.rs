@@ -8,10 +8,10 @@ use params::{Params, SpecError};
 use serde_json::Value;
 
 use super::file::AttachFile;
-use crate::attached::kubernetes::{AttachedPods, PodTraits, RestartLoss};
 use crate::definitions::suite::{
     Action, Cell, NemesisPlan, default_params, needs_own_host, needs_pods,
 };
+use support::attached::kubernetes::{AttachedPods, PodTraits, RestartLoss};
 
 /// The faults that work on pods.
 pub const ON_PODS: &[&str] = &[

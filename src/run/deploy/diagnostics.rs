@@ -5,11 +5,11 @@ use cluster::{Cluster, Node};
 
 use super::layout::Layout;
 use super::programs::log_file;
-use crate::base::sharing::logs::LOG_HEADING;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::Cell;
 use crate::run::clients::ClientError;
 use crate::run::exits::{ExitRecord, Exits};
+use support::sharing::logs::LOG_HEADING;
 
 const LOG_LINES: usize = 12;
 

@@ -14,11 +14,11 @@ use systems::hooks::{Hook, Membership};
 use tokio::time::Instant;
 
 use super::LiveSystem;
-use crate::base::error::error_text;
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy;
 use crate::run::logs::expected::ExpectedKind;
 use crate::run::preflight::actions::prepare_node;
+use support::error::error_text;
 
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 

@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 
 use super::log::{ObservedLog, POLL};
 use super::matched::{Meaning, work_interval_ns};
-use crate::base::sharing::logs::LOG_HEADING;
 use crate::run::context::RunContext;
 use crate::run::deploy;
 use crate::run::events::CellEvent;
 use crate::run::exits::Exits;
+use support::sharing::logs::LOG_HEADING;
 
 const READ_LINES: usize = 500;
 const OUTPUT_LINES: usize = 20;

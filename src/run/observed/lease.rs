@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use super::line::{DEFAULT_LOCK, Function, GrantEvidence, Operation};
 use super::log::ObservedLog;
 use super::source::wall_clock_offset_ns;
-use crate::attached::kubernetes::LivePods;
-use crate::base::error::error_text;
+use support::attached::kubernetes::LivePods;
+use support::error::error_text;
 
 /// client-go compares renewal times in whole seconds, so a standby may miss the last second's renewals.
 const RENEWAL_SLACK_MS: u64 = 1000;

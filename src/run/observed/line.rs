@@ -353,7 +353,7 @@ pub(super) mod tests {
             (r#"{"f":"put","begin":102,"end":101}"#, false, "before"),
             (r#"{"f":"put","begin":102}"#, false, "either"),
         ] {
-            let error = crate::base::error::error_text(parse_line(line, has_peers).unwrap_err());
+            let error = support::error::error_text(parse_line(line, has_peers).unwrap_err());
             assert!(error.contains(message), "{line}: {error}");
         }
     }

@@ -20,12 +20,12 @@ use super::late_lines::{self, Pause};
 use super::line::{Function, GrantEvidence, Operation};
 use super::log::LogState;
 use super::terms::{self, Calm, Terms};
-use crate::base::sharing::logs::LAST_LINE;
 use crate::definitions::events::{UNUSED_HARMLESS, WORK, WRITES};
 use crate::definitions::suite::{Cell, Expect};
 use crate::run::context::RunContext;
 use crate::run::error::error_in;
 use crate::run::observations::observer_event;
+use support::sharing::logs::LAST_LINE;
 
 /// How long a successor's grant may be reported before the release that allowed it.
 const RELEASE_DELAY_NS: i64 = 250_000_000;

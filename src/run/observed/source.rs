@@ -15,11 +15,11 @@ use super::followed::FollowedFile;
 use super::line::{self, SourceContext};
 use super::log::{ObservedLog, POLL};
 use super::matched::{MatchedLine, Patterns, is_claim};
-use crate::base::error::error_text;
 use crate::definitions::suite::Cell;
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
 use crate::run::error::error_in;
 use crate::run::exits::Exits;
+use support::error::error_text;
 
 /// The longest time between the system's readiness and the start of its sources.
 const STARTUP_SLACK_NS: i64 = 60_000_000_000;

@@ -3,9 +3,9 @@
 use cluster::actions::{Action, ActionCall, Stage};
 use cluster::{Backend, Node, NodeNeeds};
 
-use crate::base::output;
 use crate::definitions::suite::{Suite, Warning};
 use crate::run::deploy::cluster_spec;
+use support::output;
 
 /// One message for each fault of each cell that its backend cannot inject.
 pub async fn unsupported_actions(suite: &Suite) -> Vec<Warning> {

@@ -16,7 +16,7 @@ use report::terminal;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::base::output;
+use support::output;
 
 /// The message for a connection that ended early.
 pub const CLOSED: &str =

@@ -1,7 +1,7 @@
 //! What the checkers of a run cannot see of its system and workloads.
 
-use crate::check::parts::sees_all_workloads;
 use crate::definitions::suite::{Cell, CellWorkload};
+use support::check::parts::sees_all_workloads;
 
 pub(super) fn describe(cell: &Cell) -> Vec<String> {
     let mut all = Vec::new();

@@ -17,10 +17,10 @@ use super::rhythm::{ASSUMED_LEASE_MS, Rhythm};
 use super::risks::Status;
 use super::sample::Sample;
 use super::wording::fact;
-use crate::base::sharing::logs::LAST_LINE;
 use crate::definitions::suite::FaultEntry;
 use deployments::configuration::{Condition, Note, NoteKind, Risk};
 use policy::SharedWork;
+use support::sharing::logs::LAST_LINE;
 
 const QUOTE_CHARS: usize = 200;
 /// What stands in place of the time in the quotation of a last line, which no pattern matched.

@@ -7,8 +7,8 @@ use systems::System;
 use systems::secrets::excerpt;
 
 use super::sample::Sample;
-use crate::base::sharing::logs::LOG_HEADING;
 use crate::runner::logs::LogLine;
+use support::sharing::logs::LOG_HEADING;
 
 const QUOTES_MAX: usize = 3;
 const QUOTE_CHARS: usize = 240;

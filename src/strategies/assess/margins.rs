@@ -5,9 +5,9 @@ use super::experiments::Experiments;
 use super::record::{Delay, Margin};
 use super::sample::Sample;
 use super::subject::Modification;
-use crate::base::error::error_text;
 use crate::definitions::events::{Event, Writes, cluster_target};
 use crate::definitions::suite::{FaultEntry, WARM_UP_NS};
+use support::error::error_text;
 
 const RUNS_MAX: usize = 6;
 /// The fault `latency` takes from 20 ms to 10 s in each direction.

@@ -13,12 +13,12 @@ use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
 use super::risks::fingerprint;
 use super::sample::Sample;
 use super::{application, cells, chart, conditions, method, timeline, wording};
-use crate::base::output;
 use crate::runner::progress::format_minutes;
 use crate::runner::store::shown_options;
 use crate::strategies::pages::{About, WRITTEN_BY, write_pages};
 use crate::strategies::summary;
 use deployments::configuration::{Note, NoteKind};
+use support::output;
 
 pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
     recover, or writes do not resume while one server or zone is down.";

@@ -10,10 +10,10 @@ use report::regressions;
 use super::record::{Assessment, EventResult};
 use super::risks::{RUNS, Status, fingerprint};
 use super::{page, terminal, wording};
-use crate::base::error::Failure;
 use crate::runner::shards::Shards;
 use crate::runner::store::{self, copy_tree};
 use crate::strategies::rows::{Row, Summarized};
+use support::error::Failure;
 
 impl Assessment {
     fn row<'a>(&'a self, result: &'a EventResult) -> Option<Row<'a>> {

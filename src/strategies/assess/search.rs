@@ -114,8 +114,6 @@ struct Search<'a> {
     /// because they seldom overturn a choice.
     confirmations: WantedRuns,
     checks: WantedRuns,
-    /// Whether a further change has helped, so that a table of the present set would be wasted.
-    may_grow: bool,
     /// The changes that saved time, but were seen to cost safety.
     demoted: Vec<(String, Safeguard)>,
     unproven: Vec<UnprovenChange>,
@@ -135,7 +133,6 @@ pub fn plan(
         needed: WantedRuns::default(),
         confirmations: WantedRuns::default(),
         checks: WantedRuns::default(),
-        may_grow: false,
         demoted: Vec::new(),
         unproven: Vec::new(),
     };
@@ -153,10 +150,9 @@ pub fn plan(
             plan.steps = search.find_set();
         }
         let set = candidates_of(&plan.steps);
-        if !search.may_grow {
-            search.check_all_events(&set);
-        }
+        // Until then, the set may still change, and its table would be wasted.
         if !search.is_waiting() {
+            search.check_all_events(&set);
             plan.alternatives = search.find_alternatives(&set);
         }
         let mut remedies = search.remedies(&set);
@@ -258,7 +254,6 @@ impl Search<'_> {
                 break;
             }
             self.drop_needless(&mut steps);
-            self.may_grow = self.is_waiting();
             if self.is_waiting() {
                 break;
             }

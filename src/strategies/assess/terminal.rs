@@ -8,8 +8,8 @@ use super::advice::{self, Difference};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
 use super::risks::Status;
 use super::{page, wording};
-use crate::base::output;
 use crate::runner::progress::display_path;
+use support::output;
 
 /// The widths of the columns after the first, apart from the last.
 const WIDTHS: [usize; 3] = [14, 23, 14];

@@ -14,13 +14,13 @@ use records::result::{Exit, Outcome};
 
 use self::short_cell::{SECOND, short_cell};
 use super::space::{Selection, Space};
-use crate::base::error::Failure;
-use crate::base::interrupt::Interrupt;
 use crate::definitions::suite::{Cell, FaultEntry, default_params, set_param};
 use crate::runner::progress::display_path;
 use crate::runner::{AtDeadline, Parallelism, Runner};
 use crate::strategies::explore::observation::{CLAIMS, Observation, Observer, SCRATCH};
 use crate::strategies::workload_choice::WorkloadChoice;
+use support::error::Failure;
+use support::interrupt::Interrupt;
 
 impl WorkloadChoice {
     fn needs_tokens(&self, space: &Space) -> bool {

@@ -9,9 +9,9 @@ use records::results::short_id;
 use super::observation::KEPT;
 use super::record::Search;
 use super::store::RunLog;
-use crate::base::error::Failure;
 use crate::runner::shards::Shards;
 use crate::runner::store::{self, copy_tree};
+use support::error::Failure;
 
 /// Merges the searches in these directories, or those with `run_id`, into one below `results`.
 pub fn merge(

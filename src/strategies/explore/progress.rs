@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::record::{Search, Stage, Trial};
 use super::text::describe_rate;
-use crate::base::output;
 use crate::runner::progress::{display_path, format_minutes, say};
+use support::output;
 
 pub(super) fn announce_start(search: &Search, dir: &Path, time_left: Duration) {
     let verb = if search.trials.is_empty() {

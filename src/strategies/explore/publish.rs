@@ -8,8 +8,8 @@ use records::results::{digest_of, write_whole};
 
 use super::record::Search;
 use super::{page, text};
-use crate::base::output;
 use crate::strategies::summary;
+use support::output;
 
 const SUITE: &str = "findings.toml";
 /// Takes the place of [`SUITE`] once the user has edited that.

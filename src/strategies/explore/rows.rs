@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use records::result::{Exit, Outcome};
 
 use super::record::{Finding, Search};
-use crate::base::error::Failure;
 use crate::strategies::rows::{Row, Summarized};
+use support::error::Failure;
 
 impl Summarized for Search {
     fn verdict(&self) -> (Exit, String) {

@@ -21,11 +21,11 @@ use super::record::{Evidence, Search, Stage, Trial};
 use super::space::Space;
 use super::store::RunLog;
 use super::{progress, publish};
-use crate::base::interrupt::Interrupt;
-use crate::base::{cleanup, output};
 use crate::definitions::suite::Cell;
 use crate::runner::progress::format_minutes;
 use crate::runner::{AtDeadline, Parallelism, Runner, Strategy, Task, store};
+use support::interrupt::Interrupt;
+use support::{cleanup, output};
 
 /// One finding is minimized for at most this share of the search, and at least this long.
 const MINIMIZE_SHARE: u32 = 8;

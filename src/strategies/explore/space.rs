@@ -8,7 +8,6 @@ use params::{Params, exact_ns};
 use toml::{Table, Value};
 
 use super::record::{FAULT_FEATURE, Search};
-use crate::base::error::error_text;
 use crate::definitions::suite::default_params;
 use crate::definitions::suite::scenarios::{
     ANY, Choices, Expansion, Need, Scenario, alternate_families,
@@ -17,6 +16,7 @@ use crate::definitions::suite::settings::changed_settings;
 use crate::definitions::suite::{self, Cell, CellSpec, FaultEntry, StoredPlan};
 use crate::strategies::placement::Hosts;
 use crate::strategies::workload_choice::{COVERAGE, WorkloadChoice};
+use support::error::error_text;
 
 /// The faults that can end a plan with a failover. A killed holder cannot write late, so it adds no
 /// anomaly of its own.

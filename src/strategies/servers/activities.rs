@@ -11,11 +11,11 @@ use super::record::SweptWorkload;
 use super::record::{Activity, Kind};
 use super::script::Script;
 use super::shapes;
-use crate::base::error::error_text;
 use crate::definitions::services::STATUS;
 use crate::definitions::suite::{self, Cell, CellSpec, default_params, set_param};
 use crate::strategies::affects::Affected;
 use deployments::functions::missing_workload_functions;
+use support::error::error_text;
 
 const ELECTION_TIMEOUT: &str = "election-timeout";
 

@@ -14,11 +14,11 @@ use report::published::document::{
 use super::points::Point;
 use super::record::{Activity, Kind, ServerSweep};
 use super::status::{Finding, Status};
-use crate::base::output;
 use crate::runner::progress::{display_path, format_minutes};
 use crate::runner::store::shown_options;
 use crate::strategies::pages::{WRITTEN_BY, write_pages};
 use crate::strategies::summary;
+use support::output;
 
 const COLUMNS: [&str; 6] = [
     "activity",

@@ -7,10 +7,10 @@ use records::results::short_id;
 
 use super::page;
 use super::record::{Activity, ServerSweep};
-use crate::base::error::Failure;
 use crate::runner::shards::Shards;
 use crate::runner::store::{self, copy_tree};
 use crate::strategies::rows::{Row, Summarized};
+use support::error::Failure;
 
 impl ServerSweep {
     pub(super) fn row<'a>(&'a self, activity: &'a Activity) -> Row<'a> {

@@ -7,9 +7,9 @@ use anyhow::Context as _;
 use records::results::short_id;
 
 use super::record::{Agenda, Case, Status, Sweep};
-use crate::base::error::Failure;
 use crate::runner::shards::Shards;
 use crate::runner::store::{self, copy_tree};
+use support::error::Failure;
 
 /// Merges the sweeps in these directories, or those with `run_id`, into one below `results`.
 pub fn merge(

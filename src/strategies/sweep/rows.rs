@@ -7,9 +7,9 @@ use records::result::{Exit, Outcome};
 use super::record::{Aim, Case, Status, Sweep};
 use super::status::known_entry;
 use super::text;
-use crate::base::error::Failure;
-use crate::base::output;
 use crate::strategies::rows::{Row, Summarized};
+use support::error::Failure;
+use support::output;
 
 impl Summarized for Sweep {
     const MAY_ACCOMPANY: bool = true;

@@ -19,14 +19,14 @@ use super::options::{Options, selects};
 use super::plan::{self, Pace};
 use super::record::{Case, CaseRun, Clients, PlannedRun, SCHEMA, Stage, Status, Sweep};
 use super::status::has_broken_calls;
-use crate::base::error::{Failure, error_text};
-use crate::base::interrupt::Interrupt;
-use crate::base::output;
 use crate::definitions::suite::Cell;
 use crate::run::backend::probe_system;
 use crate::runner::lanes::Lanes;
 use crate::runner::progress::{format_minutes, say};
 use crate::runner::{AtDeadline, Parallelism, Runner, Strategy, Task, store};
+use support::error::{Failure, error_text};
+use support::interrupt::Interrupt;
+use support::output;
 
 /// A run mostly sleeps, so the number of lanes hardly depends on the cores.
 const LANES_MAX: usize = 48;

@@ -5,9 +5,9 @@ use history::{Header, Meaning};
 use serde_json::{Map, Value, json};
 
 use super::CellWorkload;
-use crate::check::parts::sees_all_workloads;
 use crate::definitions::suite::Cell;
 use crate::definitions::suite::user_workloads::find_user_workload;
+use support::check::parts::sees_all_workloads;
 
 const READS: &str = "reads";
 

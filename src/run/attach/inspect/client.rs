@@ -7,13 +7,13 @@ use cluster::Cluster;
 use records::result::Exit;
 use systems::protocol::{CHECK_ACCESS, DELETE_PREFIX, Hello, KEY_PREFIX};
 
-use crate::attached::script::COMMAND_WITHIN;
-use crate::attached::target::AttachedCluster;
-use crate::base::error::Failure;
 use crate::definitions::suite::Cell;
 use crate::run::client_session::{ClientSession, ErrorCode, Request, Response};
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy::{self, Layout};
+use support::attached::script::COMMAND_WITHIN;
+use support::attached::target::AttachedCluster;
+use support::error::Failure;
 
 fn hello_with_prefix(cell: &Cell, attach: &AttachedCluster, cluster: &Cluster) -> Hello {
     let mut hello = Layout::new(cell).client_hello(cell, cluster);

@@ -10,7 +10,6 @@ use systems::protocol::{Hello, NodeAddr};
 use systems::roles::Role;
 
 use super::Startup;
-use crate::base::sharing::logs::LOG_HEADING;
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy::definition::NodeDefinition;
 use crate::run::deploy::diagnostics::{explain_client_start, quotable};
@@ -18,6 +17,7 @@ use crate::run::deploy::layout::find_node;
 use crate::run::deploy::programs::{script_in_dir, shell_command, shell_service};
 use crate::run::error::error_in;
 use crate::run::observe::{OBSERVER, Observer};
+use support::sharing::logs::LOG_HEADING;
 
 /// The file in which the first replica keeps the output of `setup`.
 const SETUP_LOG: &str = "setup.log";

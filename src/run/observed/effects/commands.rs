@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep};
 
 use super::load::TEXT_CHARS;
 use super::profile::Profile;
-use crate::base::error::error_text;
 use crate::definitions::application::LOAD_ENDED;
 use crate::definitions::suite::Cell;
 use crate::run::deploy::{NodeDefinition, find_node, quotable, shell_command};
 use crate::run::observed::followed::FollowedFile;
 use crate::run::observed::line::{Function, Operation};
 use crate::run::observed::log::{ObservedLog, POLL};
+use support::error::error_text;
 
 /// A job may wait for a lock or a retry of its framework for this long after the repair.
 const DONE_WITHIN: Duration = Duration::from_secs(120);

@@ -14,13 +14,13 @@ use tokio::time::sleep;
 use super::ledger::{AccountLine, Effect};
 use super::operations::{line_of, work_in};
 use super::profile::Profile;
-use crate::base::error::error_text;
 use crate::definitions::events::replicas;
 use crate::definitions::suite::Cell;
 use crate::run::accounts::FILE;
 use crate::run::deploy::{self, EVENTS};
 use crate::run::exits::Exits;
 use crate::run::observed::log::{ObservedLog, POLL};
+use support::error::error_text;
 
 /// Two clocks are compared this often, because the thread may be interrupted between them.
 const CLOCK_SAMPLES: usize = 5;

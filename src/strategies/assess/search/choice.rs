@@ -115,7 +115,6 @@ impl Search<'_> {
                 }
             }
             let (best, earlier) = best_of(trials);
-            self.may_grow |= best.is_some();
             if let Some((index, trial)) = best.filter(|_| earlier.is_empty()) {
                 chosen.entry(index).or_default().push(trial);
             }

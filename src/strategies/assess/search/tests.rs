@@ -4,12 +4,12 @@ use random::Seed;
 use serde_json::json;
 
 use super::*;
-use crate::base::output;
 use crate::definitions::events::{Event, Writes};
 use crate::strategies::assess::advice::{facts_of_change, facts_of_fate, title_of_alternative};
 use crate::strategies::assess::record::Advice;
 use crate::strategies::assess::sample::Sample;
 use crate::strategies::assess::subject::Modification;
+use support::output;
 
 /// What one simulated run shows.
 #[derive(Clone, Copy, Default)]
@@ -221,6 +221,23 @@ fn a_change_that_another_makes_needless_is_dropped_and_all_events_run_with_the_r
     assert_eq!(finished.headline(), headline);
     let variant = finished.all.change_sets[0].variant();
     assert_eq!(finished.all.events[3].runs_of(&variant).len(), 1);
+}
+
+#[test]
+fn an_event_without_a_risk_runs_only_with_the_last_set() {
+    let mut cluster = Cluster::with_remedies(&["a"]);
+    cluster.later_remedies = vec![("a", change("b", Risk::LostWrites))];
+    let mut sets = Vec::new();
+    let finished = assess(&cluster, 6, |wanted| match &*wanted.series.event {
+        "e1" => lost_unless(has(&wanted.set, "a")),
+        "e2" => lost_unless(has(&wanted.set, "b")),
+        _ => {
+            sets.push(wanted.set.len());
+            Costs::default()
+        }
+    });
+    assert_eq!(finished.advised(), ["a", "b"]);
+    assert_eq!(sets, [0, 0, 0, 0, 2, 2, 2, 2]);
 }
 
 #[test]

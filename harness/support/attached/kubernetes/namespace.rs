@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
 use super::selection::PodSelection;
-use crate::base::error::error_text;
+use crate::error::error_text;
 
 const QUOTED_LINES: usize = 8;
 

@@ -22,7 +22,7 @@ use systems::scratch::Scratch;
 
 use super::process;
 use super::{Limits, model};
-use crate::base::error::error_text;
+use crate::error::error_text;
 
 /// The header field with the definitions.
 const HEADER_FIELD: &str = "custom_checkers";

@@ -19,7 +19,7 @@ use super::live::{LivePods, node_name};
 use super::members::container_status;
 use super::state::PodState;
 use crate::attached::service::Service;
-use crate::base::error::error_text;
+use crate::error::error_text;
 
 const POLL: Duration = Duration::from_millis(150);
 /// The kubelet reports an exit within a few seconds.

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::live::LivePods;
 use super::members::{container_status, name_of};
 use crate::attached::script::run_script;
-use crate::base::error::error_text;
+use crate::error::error_text;
 
 /// The kinds of volume that hold settings, and never a server's data.
 const SETTINGS: &[&str] = &["configMap", "secret", "projected", "downwardAPI", "image"];

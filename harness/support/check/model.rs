@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::process::{LINE_BYTES_MAX, Program, quote};
 use super::{Limits, parts};
-use crate::base::error::error_text;
+use crate::error::error_text;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -8,7 +8,7 @@ use cluster::kubectl::{Kubectl, items, text};
 use serde_json::Value;
 
 use super::selection::PodSelection;
-use crate::base::error::error_text;
+use crate::error::error_text;
 
 /// The labels that name one member of a StatefulSet, and also its replacements.
 const MEMBER_LABELS: [&str; 2] = [

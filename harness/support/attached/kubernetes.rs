@@ -33,7 +33,7 @@ use self::selection::OPT_IN_LABEL;
 pub use self::selection::PodSelection;
 pub use self::storage::RestartLoss;
 use super::service::server_services;
-use crate::base::output;
+use crate::output;
 
 /// How long a run waits for pods that were just deployed, or that an earlier run has replaced.
 const READY_WITHIN: Duration = Duration::from_secs(180);

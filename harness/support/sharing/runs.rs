@@ -234,11 +234,15 @@ mod tests {
         for name in names {
             fs::write(from.path().join(name), text).unwrap();
         }
-        let result = crate::strategies::sweep::status::tests::result_of(
-            "passed",
-            serde_json::json!([]),
-            None,
-        );
+        let result = serde_json::from_value(serde_json::json!({
+            "schema": 2, "id": "a", "suite": "s", "cell": "a", "workload": "register",
+            "system": {"name": "db", "version": "1.0", "params": {}}, "backend": "local", "seed": 1,
+            "started": "2026-01-01T00:00:00Z", "duration_ms": 1, "outcome": "passed",
+            "sentence": "Why.", "properties": [], "coverage": checkers::CheckResult::valid(),
+            "harness": [], "faults": [], "nodes": [], "environment": {}, "argv": [],
+            "replay": "", "digests": {},
+        }))
+        .unwrap();
         records::results::write_result(from.path(), &result).unwrap();
         inventory::record(from.path()).unwrap();
         let paths = HostPaths::new(&[], &[]).unwrap();

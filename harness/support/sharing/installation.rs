@@ -378,7 +378,7 @@ mod tests {
     use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;
-    use crate::base::sharing::kind::tests::{ELF, PEM};
+    use crate::sharing::kind::tests::{ELF, PEM};
 
     /// Checks that the files marked with `+` are selected, and those marked with `?` with consent.
     #[track_caller]
