@@ -44,10 +44,10 @@ sentinel)
     start redis-sentinel sentinel.conf
     ;;
 sentinel-with-flags)
-    printf '%s\n' 'protected-mode no' 'rename-command SLAVEOF ""' >more
-    [ "$id" = 2 ] || echo 'replicaof 10.77.0.2 6379' >>more
+    printf '%s\n' 'protected-mode no' 'rename-command SLAVEOF ""' >extra.inc
+    [ "$id" = 2 ] || echo 'replicaof 10.77.0.2 6379' >>extra.inc
     printf '%s\n' 'sentinel monitor cart 10.77.0.2 6379 2' 'sentinel auth-pass cart canary-password' >sentinel.conf
-    start redis-server --requirepass canary-password --masterauth canary-password --include more
+    start redis-server --requirepass canary-password --masterauth canary-password --include extra.inc
     start redis-sentinel sentinel.conf
     ;;
 nats*)

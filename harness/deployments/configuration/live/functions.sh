@@ -15,7 +15,7 @@ is_usable() {
 # The names and addresses of this host, and the file that may give those addresses further names.
 names() {
     { cat /proc/sys/kernel/hostname; hostname -f; grep -B1 '32 host' /proc/net/fib_trie; } 2>/dev/null | answer names
-    cat /etc/hosts 2>/dev/null | answer aliases
+    { cat /etc/hosts; } 2>/dev/null | answer aliases
 }
 
 # The command line, environment, state and directory of each process that may be a server, in this host's own network.
