@@ -42,7 +42,7 @@ pub fn run_benchmarks(table: &mut Table) {
 const MEASURED_ELSEWHERE: &[&str] = &["append", "wr"];
 
 /// These read one event for each execution of a command, or for each assertion of a process.
-const WITH_FEW_EVENTS: &[&str] = &["assertions", "command"];
+const WITH_FEW_EVENTS: &[&str] = &["assertions", "command", "own-check"];
 
 type Case = (&'static str, fn() -> History, &'static [&'static str]);
 
@@ -129,6 +129,12 @@ const HISTORIES: &[Case] = &[
     ),
     ("ids", || unique_id_history("generate"), &["unique-ids"]),
     ("jobs", || unique_id_history("run"), &["job-once"]),
+    (
+        "effects, 1000 rows",
+        effect_history,
+        &["effect-once", "late-overwrites"],
+    ),
+    ("units", || unique_id_history("load"), &["lost-work"]),
     ("firings", scheduled_job_history, &["job-skipped"]),
     ("failovers", failover_history, &["wake-ups"]),
     ("watch", watch_history, &["watch"]),
@@ -418,6 +424,15 @@ fn unique_id_history(f: &str) -> History {
     let mut builder = TimedHistoryBuilder::new("ids", Value::Null);
     for id in 0..EVENTS / 2 {
         builder.push_ok_op(id % 50, f, Some(id % 7), json!(id), json!(id));
+    }
+    builder.finish()
+}
+
+fn effect_history() -> History {
+    let mut builder = TimedHistoryBuilder::new("job", Value::Null);
+    for unit in 0..EVENTS / 2 {
+        let change = json!({ "row": unit % 1000, "units": [unit], "replaces": true });
+        builder.push_ok_op(unit % 3, "change", Some(0), change, Value::Null);
     }
     builder.finish()
 }
