@@ -1,6 +1,6 @@
 //! Turns what the user gave into members, reads their settings, and accounts for every file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use params::SpecError;
@@ -14,7 +14,7 @@ use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::products::{PRODUCTS, product_of};
 use super::program::Program;
-use super::reader::{COPY_RUNNING, Reader};
+use super::reader::{COPY_RUNNING, Reader, Watched};
 use super::setting::{self, Setting};
 use super::shell::Shell;
 use super::source::{Source, Unfollowed, path_error};
@@ -258,13 +258,13 @@ impl Reading {
             limits::check_members(members.len() / 2, &first.arguments)?;
         }
         let mut read = Vec::new();
-        let mut watched_ports = BTreeMap::new();
+        let mut watched = Watched::new();
         // The sentinels say which servers of Redis may be sent a password.
         let mut order = Vec::from_iter(0..members.len());
         order.sort_by_key(|&index| members[index].program == Program::Redis);
         for index in order {
             let mut notes = Vec::new();
-            match self.read_member(product, &members[index], &mut notes, &mut watched_ports)? {
+            match self.read_member(product, &members[index], &mut notes, &mut watched)? {
                 Some(configured) => read.push((index, configured, notes)),
                 None => self.notes.append(&mut notes),
             }
@@ -297,14 +297,14 @@ impl Reading {
         product: &dyn Product,
         member: &Member,
         notes: &mut Vec<Note>,
-        watched_ports: &mut BTreeMap<u16, Vec<String>>,
+        watched: &mut Watched,
     ) -> Result<Option<Configured>, SpecError> {
         self.sources.record_places(&member.arguments);
         let mut reader = Reader::new(member, &mut self.sources, notes);
-        reader.watched_ports.clone_from(watched_ports);
+        reader.watched.clone_from(watched);
         let mut configured = Configured::of(member, product.read(&mut reader)?);
         reader.note_edited_files();
-        *watched_ports = reader.watched_ports;
+        *watched = reader.watched;
         if reader.is_left_out {
             return Ok(None);
         }

@@ -20,6 +20,9 @@ pub const COPY_RUNNING: &str = "copy the running cluster instead, with `schism a
 /// A host tells the start of a process only to this many seconds.
 const CLOCK_ERROR_S: u64 = 1;
 
+/// The hosts and ports at which the members that were read so far expect others, with the words of their login there.
+pub type Watched = BTreeMap<(String, u16), Vec<String>>;
+
 pub struct Reader<'a> {
     pub member: &'a Member,
     pub sources: &'a mut Sources,
@@ -38,8 +41,7 @@ pub struct Reader<'a> {
     pub loaded_s: Option<u64>,
     /// When each of those that it has opened was last changed.
     changes: Vec<(PathBuf, u64)>,
-    /// The ports at which the members that were read so far expect others, with the words of their login there.
-    pub watched_ports: BTreeMap<u16, Vec<String>>,
+    pub watched: Watched,
 }
 
 impl<'a> Reader<'a> {
@@ -63,7 +65,7 @@ impl<'a> Reader<'a> {
                 .as_ref()
                 .and_then(|server| server.started_s()),
             changes: Vec::new(),
-            watched_ports: BTreeMap::new(),
+            watched: Watched::new(),
         }
     }
 

@@ -136,9 +136,17 @@ impl<'a> Connection<'a> {
         if let Some(info) = connection.info() {
             return Ok(Some((connection, info)));
         }
-        let mut ports = member.host.published.iter().chain([&port]);
-        let of_sentinels = ports.find_map(|port| reader.watched_ports.get(port).cloned());
-        let is_member = member.program == Program::Sentinel || of_sentinels.is_some();
+        let mut is_member = member.program == Program::Sentinel;
+        let mut of_sentinels = None;
+        for ((watched_host, watched_port), login) in &reader.watched {
+            if *watched_port == port || member.host.published.contains(watched_port) {
+                is_member = true;
+                // A cache may have the same port on another host, and must not get the sentinels' password.
+                if member.host.has_name(watched_host) {
+                    of_sentinels = Some(login.clone());
+                }
+            }
+        }
         let mut logins = Vec::new();
         if let Some(file) = likely_file(reader, port) {
             if file.value("port") == "0" {

@@ -184,7 +184,9 @@ fn update_groups(
                 .extend(server.get("runid").filter(|id| !id.is_empty()).cloned());
             if let Some((host, port)) = address_in(server, "ip", "port") {
                 membership.tie_to_address(&reader.member.host, host, port);
-                reader.watched_ports.insert(port, login.clone());
+                reader
+                    .watched
+                    .insert((host.to_owned(), port), login.clone());
                 servers.insert(
                     server
                         .get("runid")
