@@ -48,11 +48,11 @@ fn check(history: &History, _budget: &Budget) -> CheckResult {
         let mut story = Story::default();
         story.add(
             first.invoke,
-            "the load asks for a unit that is never done".to_owned(),
+            "the load asks for a unit that is not done".to_owned(),
         );
         story.add_faults(history, 0..first.invoke.index());
         let summary = format!(
-            "{KIND}: {} of {} units were never done",
+            "{KIND}: {} of {} units were not done within two minutes of the repair",
             failed.len(),
             failed.len() + ok.len()
         );

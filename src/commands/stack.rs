@@ -32,7 +32,7 @@ impl Stack {
         let mut stack = Stack::default();
         let mut files = Vec::new();
         for argument in arguments {
-            if names_system(std::slice::from_ref(argument)) {
+            if names_system(std::slice::from_ref(argument)) || is_only_namesake(argument) {
                 stack.stores.push(named_store(argument)?);
             } else {
                 files.push(argument.clone());
@@ -87,6 +87,12 @@ impl Stack {
         });
         copies.chain(stores).collect()
     }
+}
+
+/// Whether a built-in store is meant, although a directory without any configuration has its name, as a
+/// service's package `redis` does.
+fn is_only_namesake(argument: &str) -> bool {
+    systems::find(argument).is_some() && matches!(Configuration::read(&[argument.into()]), Ok(None))
 }
 
 fn named_store(argument: &str) -> Result<Store, Exit> {

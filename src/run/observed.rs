@@ -11,6 +11,7 @@ mod effects;
 mod first_lines;
 mod followed;
 mod grants;
+mod growth;
 mod late_lines;
 mod lease;
 mod line;

@@ -13,8 +13,6 @@ from typing import Any
 import pymysql
 
 POLL_S = 0.05
-# A server's clock that differs by more has been moved by a fault.
-SKEW_MIN_S = 0.25
 TABLE = "create table if not exists schism.effects (id serial, thread bigint, effect longtext) engine InnoDB character set utf8mb4"
 COLUMNS = """
 select table_schema, table_name, column_name, column_key = 'PRI', data_type rlike 'binary|blob|bit|geom|point|polygon|linestring'
@@ -96,16 +94,13 @@ class Account:
     def print_new_effects(self) -> None:
         # Within a trigger, the list has the host of the trigger's definer, so only the port is the client's.
         self.ports |= dict(self.ask("select id, substring_index(host, ':', -1) from information_schema.processlist where host like '%:%'"))
-        asked = time.time()
-        now = float(self.ask("select unix_timestamp(sysdate(6))")[0][0])
-        skew = 0 if asked - SKEW_MIN_S < now < time.time() + SKEW_MIN_S else now - asked
         gaps = ", ".join(map(str, [0, *self.gaps]))
         for number, thread, text in self.ask(f"select * from schism.effects where id > {self.last_id} or id in ({gaps}) order by id"):
             self.gaps = (self.gaps | set(range(self.last_id + 1, number))) - {number}
             self.last_id = max(self.last_id, number)
             effect = json.loads(text)
             client = f"{effect['client']}:{self.ports.get(thread, 0)}"
-            say(**effect | {"client": client, "time": effect["time"] - skew, "in_transaction": bool(effect["in_transaction"])})
+            say(**effect | {"client": client, "in_transaction": bool(effect["in_transaction"])})
 
     def follow(self) -> None:
         self.connection = pymysql.connect(host=sys.argv[1], port=int(sys.argv[2]), user="schism", autocommit=True, charset="utf8mb4")

@@ -13,8 +13,6 @@ from typing import Any
 import psycopg2
 
 POLL_S = 0.05
-# A server's clock that differs by more has been moved by a fault.
-SKEW_MIN_S = 0.25
 # No sequence is used, because it would change what `lastval()` returns to the application.
 INSTALL = """
 create schema schism_account;
@@ -63,7 +61,7 @@ create event trigger schism_account on ddl_command_end when tag in ('CREATE TABL
 """
 # The transactions that the previous snapshot did not show: those that were running, and all later ones.
 POLL = """
-select txid_current_snapshot()::text, extract(epoch from clock_timestamp())::float, (
+select txid_current_snapshot()::text, (
     select json_agg(json_build_object('id', concat(xid, ' ', extract(epoch from e.at), ' ', e.ctid), 'client', client,
         'time', extract(epoch from e.at), 'committed', extract(epoch from coalesce(c.at, e.at)), 'verb', verb, 'table', name,
         'key', array(select unnest(key)), 'old', old, 'new', new) order by c.at, e.at)
@@ -98,14 +96,9 @@ class Database:
             ask(connection, INSTALL)
 
     def new_effects(self) -> list[dict[str, Any]]:
-        asked = time.time()
-        snapshot, now, effects = ask(self.connection, POLL, self.next_xid, self.running)
+        snapshot, effects = ask(self.connection, POLL, self.next_xid, self.running)
         _, next_xid, running = snapshot.split(":")
         self.next_xid, self.running = int(next_xid), [int(xid) for xid in running.split(",") if xid]
-        skew = 0 if asked - SKEW_MIN_S < now < time.time() + SKEW_MIN_S else now - asked
-        for effect in effects or []:
-            effect["time"] -= skew
-            effect["committed"] -= skew
         return effects or []
 
 

@@ -16,8 +16,6 @@ from typing import Any
 
 COMMAND = re.compile(r"([\d.]+) \[(\d+) (\S+)\] (.*)")
 WORD = re.compile(r'"((?:\\.|[^"\\])*)"')
-# A server's clock that differs by more has been moved by a fault.
-SKEW_MIN_S = 0.25
 ROLE_EVERY_S = 0.5
 REMOVALS = {"lpop", "rpop", "lrem", "ltrim", "srem", "spop", "zrem", "zpopmin", "zpopmax", "zrembyscore", "zrembyrank", "xdel", "xtrim", "hdel"}
 ZADD_OPTIONS = {"NX", "XX", "GT", "LT", "CH", "INCR"}
@@ -202,8 +200,8 @@ class Account:
                 client = client if line[3] == "lua" else line[3]
                 words = [word.encode().decode("unicode_escape") for word in WORD.findall(line[4])]
                 if events:
-                    at = float(line[1]) - skew_s(server, float(line[1]))
-                    self.print_command(databases.setdefault(line[2], Keyspace()), line[2], words, events, {"client": client, "time": at})
+                    origin = {"client": client, "time": float(line[1])}
+                    self.print_command(databases.setdefault(line[2], Keyspace()), line[2], words, events, origin)
                 events = [(event, key) for event, key in events if key not in words and words[0].upper() == "MULTI"]
             if time.monotonic() > role_asked + ROLE_EVERY_S:
                 role_asked = time.monotonic()
@@ -225,15 +223,6 @@ class Account:
                 if "row" not in change and "new" in change:
                     self.items[effect_id] = (database, key, change["new"])
                 say(**{"id": effect_id, "verb": name, "path": key, "expires": key in keyspace.expiring} | origin | change)
-
-
-def skew_s(server: Connection, at: float) -> float:
-    """How far the server's clock is ahead. A line that merely comes late needs no correction."""
-    if abs(at - (asked := time.time())) < SKEW_MIN_S:
-        return 0
-    seconds, microseconds = server.ask("TIME")
-    now = int(seconds) + int(microseconds) / 1e6
-    return 0 if asked - SKEW_MIN_S < now < time.time() + SKEW_MIN_S else now - asked
 
 
 account = Account()

@@ -266,7 +266,7 @@ fn a_job_that_leaves_its_queue_before_it_is_done_is_lost_and_the_check_finds_it(
     let out = assess(dir.path(), "redis --event app-job-crash", &arguments, 1);
     let expected = [
         "If a copy crashes within a job, work is lost.",
-        "never done",
+        "units of the load were not done within two minutes of the repair",
         "your check failed  │ missing",
     ];
     assert_contains(&out, &expected);

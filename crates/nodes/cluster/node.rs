@@ -545,6 +545,16 @@ impl Node {
             .await
     }
 
+    /// Waits up to a quarter of a second for bytes that [`Node::follow`] has not returned. The result is
+    /// whether there are any, and for how long after the request there were none.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the file exists and cannot be read.
+    pub async fn await_bytes(&self, path: &str) -> Result<(bool, Duration), Error> {
+        let path = path.to_owned();
+        self.call_agent(Request::AwaitBytes { path }).await
+    }
+
     /// What processes have written to a file through glibc's stdio and not flushed, each with the
     /// length that the file had then; `None` if nothing has changed since the last call. With
     /// `is_last`, the agent looks at every process, and then forgets the file.

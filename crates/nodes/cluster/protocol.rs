@@ -192,6 +192,10 @@ pub(crate) enum Request {
     Follow {
         path: String,
     },
+    /// Waits briefly for more of a followed file: see `Node::await_bytes`.
+    AwaitBytes {
+        path: String,
+    },
     /// Returns the stdio buffers of a file: see `Node::unflushed`.
     Unflushed {
         path: String,

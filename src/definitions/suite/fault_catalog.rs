@@ -39,10 +39,15 @@ impl Cell {
         Ok(())
     }
 
+    /// Whether a fault may change a wall clock.
+    pub fn moves_clocks(&self) -> bool {
+        let mut faults = self.possible_faults().into_iter();
+        faults.any(|(fault, params)| moves_clock(fault, &params))
+    }
+
     /// Rejects faults that cannot target a role's nodes, or that would corrupt the events of an
     /// observed application.
     pub(super) fn reject_unsuitable_role_faults(&self) -> Result<(), (String, &'static str)> {
-        use nemeses::Effect::{ClockMoved, MachineClockMoved};
         if self.system.events().is_none() && self.system.roles().is_empty() {
             return Ok(());
         }
@@ -69,12 +74,8 @@ impl Cell {
                     "target servers, such as `one` or `n1`",
                 ));
             }
-            let moves_clock = matches!(
-                fault.effect(&params),
-                ClockMoved { .. } | MachineClockMoved { .. }
-            );
             // The lines that patterns match are timed by the controller.
-            let moves_clock = moves_clock && self.system.matched_log().is_none();
+            let moves_clock = moves_clock(fault, &params) && self.system.matched_log().is_none();
             if (moves_clock && (on_servers || sources.len() > 1 || sources.iter().any(targets)))
                 || (changes_members && on_servers)
             {
@@ -267,6 +268,13 @@ impl Cell {
         // A slow change may still be using its spare when the next is due.
         (written.sum::<usize>() + 2 * usize::from(random.any(adds))).min(self.cluster.nodes + 2)
     }
+}
+
+fn moves_clock(fault: &Fault, params: &Params) -> bool {
+    matches!(
+        fault.effect(params),
+        Effect::ClockMoved { .. } | Effect::MachineClockMoved { .. }
+    )
 }
 
 /// Whether a fault affects a node's whole host, and so needs a host for each node.

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use cluster::Node;
 use systems::lines::LINE_BYTES_MAX;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::growth::Growth;
 use super::log::{ObservedLog, POLL};
 
 /// Tails a log file on a node. The file may not exist yet.
@@ -16,6 +17,7 @@ pub(super) struct FollowedFile {
     log: ObservedLog,
     node: Node,
     path: String,
+    growth: Growth,
     /// The incomplete last line of each generation of the rotated file.
     partial: BTreeMap<u64, Vec<u8>>,
     latest_generation: u64,
@@ -41,6 +43,7 @@ impl FollowedFile {
         stop: watch::Receiver<bool>,
     ) -> FollowedFile {
         FollowedFile {
+            growth: Growth::new(&log, &node, &path),
             log,
             node,
             path,
@@ -86,7 +89,12 @@ impl FollowedFile {
                 }
                 let node = self.node.name().to_owned();
                 self.log.state().read_until_ns.insert(node, asked_ns);
-                let _ = timeout(2 * POLL, self.log.refresh.notified()).await;
+                tokio::select! {
+                    grown = self.growth.wait() => grown?,
+                    () = self.log.refresh.notified() => {}
+                    Ok(()) = self.stop.changed() => {}
+                }
+                self.read_ns[0] = self.read_ns[0].max(self.growth.quiet_ns);
             }
             let lines = self.take_complete_lines(generation, &bytes)?;
             if !lines.is_empty() {
@@ -96,7 +104,7 @@ impl FollowedFile {
         Ok(None)
     }
 
-    async fn read_new_bytes(&self) -> anyhow::Result<(u64, Bytes)> {
+    async fn read_new_bytes(&mut self) -> anyhow::Result<(u64, Bytes)> {
         let (generation, bytes) = self.node.follow(&self.path).await?;
         self.log.state().has_input |= !bytes.is_empty();
         Ok((generation, bytes))

@@ -284,7 +284,7 @@ pub fn about_fencing() -> [Block; 4] {
             ),
         ]),
         Block::Text(line(
-            "schism's examples/leader-service/numberer.py does that with --fenced. This prints a guide:",
+            "schism's examples/prices/prices.py does that with --fenced. This prints a guide:",
         )),
         Block::Code("schism docs fencing".to_owned()),
     ]

@@ -1,5 +1,6 @@
 //! The cells of an assessment's tables on its pages. A coloured one shows the reason for its colour.
 
+use report::impact::NOT_MEASURED;
 use report::published::document::{Line, Span, line};
 
 use super::drivers::Wait;
@@ -114,9 +115,20 @@ pub fn summary(all: &Assessment, result: &EventResult, target: String) -> Line {
     if result.runs.is_empty() {
         figures.push((1, texts[1].clone()));
     } else if all.application.is_some() {
-        figures.push((1, figures::describe_outage(&texts[1])));
-        figures.push((2, format!("two leaders: {}", texts[2])));
-        figures.push((3, format!("done twice: {}", texts[3])));
+        let resumption = wording::describe_resumption(result);
+        figures.push((
+            1,
+            resumption.unwrap_or_else(|| figures::describe_outage(&texts[1])),
+        ));
+        // A service either has a leader or shares its work, so one of these seldom applies.
+        if all.risks(result).contains(&Risk::StaleWrite) {
+            figures.push((2, short_name(result, Risk::StaleWrite).to_owned()));
+        } else if texts[2] != wording::SHARED_WORK {
+            figures.push((2, format!("two leaders: {}", texts[2])));
+        }
+        if texts[3] != NOT_MEASURED {
+            figures.push((3, format!("done twice: {}", texts[3])));
+        }
     } else {
         figures.push((1, figures::describe_outage(&texts[1])));
         figures.push((2, format!("lost: {}", texts[2])));

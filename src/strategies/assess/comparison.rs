@@ -1,5 +1,7 @@
 //! Several assessments side by side.
 
+use std::collections::BTreeSet;
+
 use records::result::Exit;
 use report::plural;
 use report::published::document::{
@@ -9,8 +11,10 @@ use report::published::document::{
 use super::page::{RULES, RULES_OF_APPLICATION, at_risk, shown, table_of, table_of_differences};
 use super::record::{Assessment, ChangeSet};
 use super::{advice, cells, method, wording};
-use crate::runner::store::shown_options;
+use crate::runner::store::{Record as _, shown_options};
 use crate::strategies::pages::{About, WRITTEN_BY};
+
+const COLUMNS_MAX: usize = 6;
 
 fn cost((name, all): &(String, Assessment), event: &str) -> Line {
     let Some(result) = shown(all).find(|it| it.event.title == event) else {
@@ -53,35 +57,53 @@ fn table_of_method(all: &Assessment) -> Block {
     table_of(facts)
 }
 
-/// The events of these assessments, with a column for each of them, and the rules.
-fn table_of_events(named: &[&(String, Assessment)], rules: &str) -> Vec<Block> {
-    if named.is_empty() {
-        return Vec::new();
+/// The name of an assessment. A later one of the same subject has the words that its command adds to the first's.
+fn title_of((name, all): &(String, Assessment), named: &[&(String, Assessment)]) -> String {
+    let subject = all.head().subject;
+    let words_of = |all: &Assessment| {
+        let mut options = all.options.clone();
+        options.retain(|it| !it.starts_with("--event") && !it.starts_with("--load"));
+        let text = shown_options(&options);
+        Vec::from_iter(text.split([' ', '\'']).map(str::to_owned))
+    };
+    let first = named.iter().find(|it| it.1.head().subject == subject);
+    let known = first.map(|it| words_of(&it.1)).unwrap_or_default();
+    let mut added = words_of(all);
+    added.retain(|word| !word.is_empty() && !known.contains(word));
+    if added.is_empty() {
+        name.clone()
+    } else {
+        format!("{subject} with {}", added.join(" "))
     }
-    let assessments = || named.iter().map(|(_, assessment)| assessment);
+}
+
+/// The events of these assessments. Each assessment has a column, or a row if there are too many.
+fn table_of_events(named: &[&(String, Assessment)]) -> Block {
     let mut events = Vec::new();
-    for result in assessments().flat_map(shown) {
+    for result in named.iter().flat_map(|(_, all)| shown(all)) {
         if !events.contains(&&result.event.title) {
             events.push(&result.event.title);
         }
     }
+    let page_of = |name: &str| file_target(&format!("{name}/index.html"));
     let mut titles = vec![("if".to_owned(), None)];
-    for (name, _) in named {
-        titles.push((
-            name.clone(),
-            Some(file_target(&format!("{name}/index.html"))),
-        ));
+    let mut rows = Vec::new();
+    if named.len() > COLUMNS_MAX && named.len() > events.len() {
+        titles.extend(events.iter().map(|&event| (event.clone(), None)));
+        for &one in named {
+            let mut row = vec![vec![Span::Link(title_of(one, named), page_of(&one.0))]];
+            row.extend(events.iter().map(|event| cost(one, event)));
+            rows.push(row);
+        }
+    } else {
+        titles.extend((named.iter()).map(|one| (title_of(one, named), Some(page_of(&one.0)))));
+        for event in events {
+            let mut row = vec![line(event)];
+            row.extend(named.iter().map(|one| cost(one, event)));
+            rows.push(row);
+        }
     }
-    let rows = events.iter().map(|&event| {
-        [line(event)]
-            .into_iter()
-            .chain(named.iter().map(|it| cost(it, event)))
-            .collect()
-    });
-    vec![
-        Block::LinkedTable(titles, rows.collect()),
-        Block::Text(line(rules)),
-    ]
+    Block::LinkedTable(titles, rows)
 }
 
 /// The HTML page and the Markdown page of assessments, each with the name of its directory.
@@ -90,14 +112,22 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
     let (services, clusters): (Vec<_>, Vec<_>) = named
         .iter()
         .partition(|(_, assessment)| assessment.application.is_some());
-    let mut blocks = table_of_events(&clusters, RULES);
+    let mut blocks = Vec::new();
     if !clusters.is_empty() {
-        blocks.push(Block::Text(line(method::TERMS)));
+        blocks.push(table_of_events(&clusters));
+        blocks.extend([RULES, method::TERMS].map(|text| Block::Text(line(text))));
+    }
+    // The events on a store have its name, so each store has a table.
+    let store_of = |all: &Assessment| Some(all.application.as_ref()?.cluster.clone());
+    for store in BTreeSet::from_iter(services.iter().filter_map(|it| store_of(&it.1))) {
+        blocks.push(Block::Heading(format!("Services on {store}")));
+        let mut own = services.clone();
+        own.retain(|it| store_of(&it.1).as_ref() == Some(&store));
+        blocks.push(table_of_events(&own));
     }
     if !services.is_empty() {
-        blocks.push(Block::Heading("Services".to_owned()));
+        blocks.push(Block::Text(line(RULES_OF_APPLICATION)));
     }
-    blocks.extend(table_of_events(&services, RULES_OF_APPLICATION));
     for (name, all) in named {
         blocks.extend([
             Block::Section(wording::subject(all)),

@@ -19,6 +19,7 @@ use deployments::configuration::Risk;
 const VALUES: &str = "  │ ";
 /// How many lost units a risk quotes.
 const LOST_QUOTED: usize = 3;
+const WORK_NAMES_MAX: usize = 2;
 const NO_WORK: &str = "no store's account shows its work, so there is no write to hold";
 const NO_WRITE: &str = "it makes no write that this could hit";
 
@@ -46,7 +47,7 @@ impl Assessment {
         writes
     }
 
-    /// `Its work: INSERT invoices, POST /charges`.
+    /// `Its work: INSERT invoices, POST /charges`. A job framework has too many writes of its own to list.
     pub fn describe_work(&self) -> Option<String> {
         let mut names = Vec::new();
         for write in self
@@ -57,6 +58,9 @@ impl Assessment {
             if !names.contains(&write.name) && !write.name.starts_with("COMMIT") {
                 names.push(write.name);
             }
+        }
+        if let Some(label) = self.work_label().filter(|_| names.len() > WORK_NAMES_MAX) {
+            names = vec![label.clone(), "among other writes".to_owned()];
         }
         (!names.is_empty()).then(|| format!("Its work: {}", names.join(", ")))
     }
@@ -181,7 +185,7 @@ pub fn quotes_of_load_and_check(history: &History) -> Option<Vec<String>> {
     };
     let lost = of(LOAD).take(LOST_QUOTED).map(|event| {
         let time = format_time(event.time() / params::MS);
-        format!("load  {time:>6}  never done{}", private_text(event))
+        format!("load  {time:>6}  not done{}", private_text(event))
     });
     let mut lines = Vec::from_iter(lost);
     lines.extend(of(CHECK).map(|event| format!("your check failed{}", private_text(event))));

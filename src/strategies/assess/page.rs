@@ -23,7 +23,8 @@ use support::output;
 pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
     recover, or writes do not resume while one server or zone is down.";
 
-pub(super) const RULES_OF_APPLICATION: &str = "It is a risk if two copies work as leaders, work is done twice, or it does not resume. \
+pub(super) const RULES_OF_APPLICATION: &str = "It is a risk if a stale write replaces a value, two copies work as leaders, work is done twice, \
+    or it does not resume. So is lost work, which is a unit that was not done within two minutes of the repair. \
     The sign ! is a warning: the event is no risk, but work stopped until the repair. A blue ✓ marks an event \
     in which the cluster was down, so that work had to stop.";
 

@@ -96,6 +96,9 @@ pub fn sign(all: &Assessment, result: &EventResult) -> [&'static str; 2] {
     }
 }
 
+/// What stands in place of a figure for two leaders, if the copies work side by side anyway.
+pub const SHARED_WORK: &str = "shared work";
+
 /// For how long an application had two leaders, and how much of its work was done twice.
 fn harm_to_application(all: &Assessment, result: &EventResult) -> [String; 2] {
     let figures = || result.runs.iter().filter_map(Sample::application);
@@ -108,7 +111,7 @@ fn harm_to_application(all: &Assessment, result: &EventResult) -> [String; 2] {
             .iter()
             .any(|run| run.observed.shared_work.is_some()) =>
         {
-            "shared work".to_owned()
+            SHARED_WORK.to_owned()
         }
         None => NOT_MEASURED.to_owned(),
         Some(0) => "no".to_owned(),
@@ -206,6 +209,20 @@ fn describe_missing_takeover(result: &EventResult) -> Option<String> {
     ))
 }
 
+/// How soon an application that had to wait for the repair worked again.
+pub fn describe_resumption(result: &EventResult) -> Option<String> {
+    let impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
+    let delays_ms = impacts
+        .filter(|impact| has_awaited_repair(impact))
+        .filter_map(|impact| {
+            let outage = impact.outage.as_ref()?;
+            (outage.begin_ms? + outage.ms).checked_sub(impact.end_ms?)
+        });
+    let has_resumed = awaited_repair(result) && !result.runs.iter().any(Sample::never_resumed);
+    let ms = delays_ms.max().filter(|_| has_resumed)?;
+    Some(format!("work resumed {} after the repair", format_time(ms)))
+}
+
 /// What the columns of an event's row do not show.
 pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
     let mut details = Vec::from_iter(describe_conditions(all, result));
@@ -222,7 +239,7 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
         }
     }
     if all.risks(result).contains(&Risk::LostWork) {
-        details.push("units of the load were never done".to_owned());
+        details.push("units of the load were not done within two minutes of the repair".to_owned());
     }
     if result.runs.iter().any(|run| run.observed.has_failed_copy) {
         details.push("a copy exited with an error, and was restarted".to_owned());
@@ -251,16 +268,7 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
             ));
         }
         details.extend(describe_missing_takeover(result));
-        let impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
-        let delays_ms = impacts
-            .filter(|impact| has_awaited_repair(impact))
-            .filter_map(|impact| {
-                let outage = impact.outage.as_ref()?;
-                (outage.begin_ms? + outage.ms).checked_sub(impact.end_ms?)
-            });
-        if let Some(ms) = delays_ms.max().filter(|_| awaited_repair(result)) {
-            details.push(format!("work resumed {} after the repair", format_time(ms)));
-        }
+        details.extend(describe_resumption(result));
         return details;
     }
     let impacts = || result.runs.iter().filter_map(|run| run.impact.as_ref());

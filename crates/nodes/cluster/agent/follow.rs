@@ -3,11 +3,13 @@
 //! Each file that has had the name, and each content between two truncations, is a *generation*.
 //! Earlier generations stay open, because a process may still write to them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -17,6 +19,27 @@ const MARK_BYTES: usize = 512;
 /// How many fully read generations of a log stay open.
 const OPEN_MAX: usize = 4;
 const COMPRESSED: &[&str] = &["gz", "xz", "zst", "bz2", "zip"];
+const POLL: Duration = Duration::from_millis(40);
+const POLLS: usize = 6;
+
+pub(super) type Followers = Mutex<BTreeMap<PathBuf, LogFollower>>;
+
+/// Polls a file here, which costs far less than a request from the controller for each poll. Returns whether
+/// it has unread bytes, and for how long it had none.
+pub(super) fn await_bytes(followers: &Followers, path: &Path) -> io::Result<(bool, Duration)> {
+    let (start, mut quiet) = (Instant::now(), Duration::ZERO);
+    for _ in 0..POLLS {
+        std::thread::sleep(POLL);
+        let elapsed = start.elapsed();
+        let mut followers = crate::lock::lock(followers);
+        let follower = followers.entry(path.to_owned()).or_default();
+        if follower.has_unread_bytes(path)? {
+            return Ok((true, quiet));
+        }
+        quiet = elapsed;
+    }
+    Ok((false, quiet))
+}
 
 /// Follows one log path across rotations, like `tail -F`.
 #[derive(Debug, Default)]
@@ -48,6 +71,17 @@ impl LogFollower {
         }
         self.open.drain(..self.open.len().saturating_sub(OPEN_MAX));
         Ok((self.count, Bytes::new()))
+    }
+
+    fn has_unread_bytes(&mut self, path: &Path) -> io::Result<bool> {
+        self.open_new_generations(path)?;
+        self.reread_if_truncated(path)?;
+        for generation in &self.open {
+            if generation.file.metadata()?.len() > generation.offset {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn push_generation(&mut self, file: File) {
@@ -223,6 +257,25 @@ mod tests {
                 .collect::<Vec<_>>()
                 .join("|")
         }
+    }
+
+    #[test]
+    fn a_wait_sees_unread_bytes_and_leaves_them_unread() {
+        let log = Log::new();
+        let (followers, path) = (Followers::default(), log.path(""));
+        let read = || {
+            let mut followers = followers.lock().unwrap();
+            followers.get_mut(&path).unwrap().read(&path).unwrap().1
+        };
+        let (has_bytes, quiet) = await_bytes(&followers, &path).unwrap();
+        assert!(!has_bytes && quiet >= POLL);
+        log.append("", "one");
+        let found = await_bytes(&followers, &path).unwrap();
+        assert_eq!(found, (true, Duration::ZERO));
+        assert_eq!(read(), "one");
+        fs::write(&path, "two").unwrap();
+        assert!(await_bytes(&followers, &path).unwrap().0);
+        assert_eq!(read(), "two");
     }
 
     #[test]

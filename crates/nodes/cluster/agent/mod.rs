@@ -241,7 +241,7 @@ struct Agent {
     links: Arc<links::Links>,
     system_clock: machine::SystemClock,
     actions: actions::Actions,
-    followers: Arc<std::sync::Mutex<std::collections::BTreeMap<PathBuf, follow::LogFollower>>>,
+    followers: Arc<follow::Followers>,
     unflushed: unflushed::UnflushedFiles,
     mounted: mounted_files::MountedFiles,
     /// Held while waiting for children or for ptrace stops.
@@ -353,6 +353,15 @@ impl Agent {
                 };
                 let (generation, bytes) = run_blocking(read).await?;
                 return Ok((to_raw_json(&generation), bytes));
+            }
+            Request::AwaitBytes { path } => {
+                let path = files::confined_path(&self.dir, &path)?;
+                let followers = Arc::clone(&self.followers);
+                let wait = move || {
+                    follow::await_bytes(&followers, &path)
+                        .map_err(Refusal::io(format!("follow {}", path.display())))
+                };
+                to_raw_json(&run_blocking(wait).await?)
             }
             Request::Unflushed { path, is_last } => {
                 let path = files::confined_path(&self.dir, &path)?;

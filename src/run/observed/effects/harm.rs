@@ -71,12 +71,12 @@ impl<'a, 'p> Overwrites<'a, 'p> {
         let is_held = effect.expires || deadline_ns > Some(effect.made_ns);
         let mut columns = effect.changed_columns();
         let Some(new) = &effect.new else {
-            // Whoever finishes a job may remove it, but not a lock or a row that another has made.
-            columns.retain(|_| {
-                unseen
-                    .iter()
-                    .any(|other| effect.expires || other.is_addition())
-            });
+            let earlier = of_row.iter().take_while(|it| !std::ptr::eq(**it, effect));
+            let is_own = earlier.last().is_some_and(|it| it.by == effect.by);
+            // Whoever finishes a job may remove it or a mere mark of it, but not a lock or a row that another has made.
+            let is_mark = self.shares_work && old.values().all(|value| row.ends_with(value));
+            let is_foreign = |other: &&&Effect| effect.expires || other.is_addition() && !is_mark;
+            columns.retain(|_| !is_own && unseen.iter().any(is_foreign));
             return columns;
         };
         let is_takeover = deadline_ns.is_some()

@@ -11,6 +11,8 @@ use super::values::{Fields, as_time_s, fields_of, shape_of};
 
 /// How long a change waits for the reply or the alias that names its writer.
 const WRITER_WITHIN_NS: i64 = 1_000_000_000;
+/// Under a clock fault, a change that is reported further than this from its own time has a skewed one.
+const SKEW_MIN_NS: i64 = 1_000_000_000;
 /// How many effects are searched for the previous change of a row while a run goes on.
 const RECENT_EFFECTS: usize = 200;
 /// The port of a request that is a system call on a file.
@@ -123,6 +125,8 @@ pub(in crate::run::observed) struct Ledger {
     pub(super) effects: Vec<Effect>,
     /// The wall-clock time at which the log's clock read zero.
     pub(super) epoch_s: f64,
+    /// Whether a fault may change the clock by which a store times its account.
+    pub(super) may_be_skewed: bool,
     pub(super) replicas: BTreeMap<IpAddr, String>,
     /// The orders for which the account of a replica's files has held a call.
     pub(super) held_calls: BTreeSet<String>,
@@ -172,7 +176,13 @@ impl Ledger {
         }
     }
 
-    pub(super) fn add_line(&mut self, store: &str, line: AccountLine, read_ns: i64) {
+    pub(super) fn add_line(&mut self, store: &str, mut line: AccountLine, read_ns: i64) {
+        let ahead_ns = self.on_log_clock(line.committed.unwrap_or(line.time)) - read_ns;
+        if self.may_be_skewed && ahead_ns.abs() > SKEW_MIN_NS {
+            for time in [&mut line.time].into_iter().chain(&mut line.committed) {
+                *time -= ahead_ns as f64 / 1e9;
+            }
+        }
         if let Some((alias, client)) = line.alias.zip(line.client) {
             self.aliases.insert(alias, client);
         } else if let Some(order) = line.held {
@@ -190,6 +200,11 @@ impl Ledger {
                 read_ns,
             });
         }
+    }
+
+    /// Whether the writer of a change will be known only from a reply that the switch has yet to see.
+    pub(super) fn awaits_reply(&self) -> bool {
+        self.pending.iter().any(|it| it.line.position.is_some())
     }
 
     /// Forgets the changes so far, which belonged to a migration.

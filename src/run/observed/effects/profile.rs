@@ -222,9 +222,11 @@ impl<'a> Profile<'a> {
     /// Whether something that this replica began before `until_ns` still waits for another to take it over:
     /// a row that it changed last, in a way that another change usually follows, as with a claim or a lease.
     pub fn has_open_rows(&self, node: &str, until_ns: i64) -> bool {
+        // One script may both claim and finish a job, so its form does not tell the steps apart.
         let step_of = |effect: &'a Effect| {
             (
                 &*effect.object,
+                &*effect.verb,
                 effect.statement.form,
                 effect.changed_columns(),
             )
@@ -282,8 +284,12 @@ impl<'a> Profile<'a> {
             .take_while(|(id, _)| id.0 == object);
         let mut owners = BTreeSet::new();
         for (_, effects) in rows {
+            // The states of jobs would look like a replica's name while only that replica has had any.
             let is_renewal = |it: &&'a Effect| {
-                it.by == effects[0].by && it.new.is_some() && !self.is_substantial(it)
+                let mut columns = it.changed_columns().into_iter();
+                it.by == effects[0].by
+                    && it.new.is_some()
+                    && (it.expires || columns.all(|column| self.is_time(it, column)))
             };
             if !effects[1..].iter().all(is_renewal) {
                 return false;

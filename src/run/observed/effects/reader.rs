@@ -1,10 +1,11 @@
 //! Reads the accounts of all stores, and the requests of all replicas, into the ledger while a run goes on.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use anyhow::{Context as _, bail};
 use cluster::{Cluster, Node, Tap};
-use futures_util::future::try_join_all;
+use futures_util::future::{select_all, try_join_all};
 use records::results::wall_clock;
 use systems::lines::Lines;
 use systems::roles::SERVERS;
@@ -19,6 +20,7 @@ use crate::definitions::suite::Cell;
 use crate::run::accounts::FILE;
 use crate::run::deploy::{self, EVENTS};
 use crate::run::exits::Exits;
+use crate::run::observed::growth::Growth;
 use crate::run::observed::log::{ObservedLog, POLL};
 use support::error::error_text;
 
@@ -26,6 +28,8 @@ use support::error::error_text;
 const CLOCK_SAMPLES: usize = 5;
 /// The store of the replicas' own accounts. No role has such a name.
 const FILES: &str = "/";
+/// After this time without work, other effects may show that the work was mistaken.
+const RELEARN_NS: i64 = 1_000_000_000;
 
 pub(in crate::run::observed) struct AccountReader {
     log: ObservedLog,
@@ -42,6 +46,8 @@ pub(in crate::run::observed) struct AccountReader {
     is_learning: bool,
     /// When the request behind the latest line was sent.
     last_request_ns: Option<i64>,
+    /// When the work was last seen or learned.
+    confirmed_ns: i64,
 }
 
 impl AccountReader {
@@ -62,10 +68,12 @@ impl AccountReader {
             makes_lines: system.events().is_some_and(|source| source.works.is_none()),
             is_learning: system.work_label(params).is_none(),
             last_request_ns: None,
+            confirmed_ns: 0,
         };
         let epoch_ns = offset_ns(log, || wall_clock().timestamp_nanos_opt().unwrap_or(0));
         let mut state = log.state();
         state.ledger.epoch_s = epoch_ns as f64 / 1e9;
+        state.ledger.may_be_skewed = cell.moves_clocks();
         state.work_label = system.work_label(params);
         let replicas = replicas(system, cell.cluster.nodes);
         for node in cluster.nodes() {
@@ -87,19 +95,31 @@ impl AccountReader {
 
     /// Reads until it is stopped, or fails.
     pub async fn run(mut self, stop: watch::Receiver<bool>) {
-        loop {
-            let is_last = *stop.borrow();
-            if let Err(error) = self.read().await {
-                return self.log.record_error(error_text(error));
-            } else if is_last {
-                return;
-            }
-            sleep(2 * POLL).await;
+        if let Err(error) = self.follow(stop).await {
+            self.log.record_error(error_text(error));
         }
     }
 
-    async fn read(&mut self) -> anyhow::Result<()> {
-        let chunks = try_join_all(self.accounts.iter().map(|(node, _)| node.follow(FILE))).await?;
+    async fn follow(&mut self, mut stop: watch::Receiver<bool>) -> anyhow::Result<()> {
+        let nodes = self.accounts.iter().map(|(node, _)| node);
+        let mut growths = Vec::from_iter(nodes.map(|node| Growth::new(&self.log, node, FILE)));
+        while !*stop.borrow() {
+            let awaits_reply = self.log.state().ledger.awaits_reply();
+            let waits = growths.iter_mut().map(|growth| Box::pin(growth.wait()));
+            let grown = tokio::select! {
+                (result, index, _) = select_all(waits) => result.map(|()| index..index + 1)?,
+                () = sleep(if awaits_reply { 2 * POLL } else { 25 * POLL }) => 0..0,
+                Ok(()) = stop.changed() => 0..0,
+            };
+            self.read(grown).await?;
+        }
+        self.read(0..self.accounts.len()).await
+    }
+
+    /// Reads the accounts with these indices.
+    async fn read(&mut self, indices: Range<usize>) -> anyhow::Result<()> {
+        let nodes = self.accounts[indices.clone()].iter().map(|(node, _)| node);
+        let chunks = try_join_all(nodes.map(|node| node.follow(FILE))).await?;
         // The taps come second, so that they have the request behind every change that has been read.
         let exchanges = try_join_all(self.taps.iter().map(|(_, tap)| tap.take_exchanges())).await?;
         for (node, _) in &self.accounts {
@@ -121,7 +141,7 @@ impl AccountReader {
             }
         }
         let mut has_migrated = false;
-        for ((node, lines), (_, bytes)) in self.accounts.iter_mut().zip(chunks) {
+        for ((node, lines), (_, bytes)) in self.accounts[indices].iter_mut().zip(chunks) {
             let mut parsed: Vec<anyhow::Result<AccountLine>> = Vec::new();
             lines.take(&bytes, |text| {
                 parsed.push(
@@ -154,6 +174,10 @@ impl AccountReader {
         drop(state);
         if self.makes_lines && is_settled {
             self.add_lines(&effects);
+            if self.is_learning && !effects.is_empty() && now_ns > self.confirmed_ns + RELEARN_NS {
+                self.confirmed_ns = now_ns;
+                self.learn_other_work();
+            }
         } else if self.makes_lines && (has_migrated || !effects.is_empty()) {
             self.learn_work();
         }
@@ -166,6 +190,7 @@ impl AccountReader {
             .iter()
             .filter(|effect| Some(effect.label()) == label)
         {
+            self.confirmed_ns = self.confirmed_ns.max(effect.made_ns);
             let request_ns = Some(effect.commit.sent_ns);
             if std::mem::replace(&mut self.last_request_ns, request_ns) != request_ns {
                 self.log.add_line(line_of(effect));
@@ -173,7 +198,18 @@ impl AccountReader {
         }
     }
 
-    /// Until the history begins, the application may turn out to have other work than it seemed.
+    /// The history may have begun with writes that only belonged to the start, and never come again.
+    fn learn_other_work(&mut self) {
+        let state = self.log.state();
+        let label = Profile::new(&state.ledger, &[]).main_work();
+        let is_other = label.is_some() && label != state.work_label;
+        drop(state);
+        if is_other {
+            self.learn_work();
+        }
+    }
+
+    /// Replaces the lines of work with those that the effects so far suggest.
     fn learn_work(&mut self) {
         let mut state = self.log.state();
         let profile = Profile::new(&state.ledger, &[]);

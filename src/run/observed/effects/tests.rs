@@ -185,6 +185,45 @@ fn an_item_repeats_by_its_rising_number_but_not_by_chance_or_by_a_counter_of_its
 }
 
 #[test]
+fn a_second_names_the_work_that_was_scheduled_for_it_but_not_a_record_of_other_work() {
+    let has_repeat = |ahead_ms: i64, has_other_work: bool| {
+        let mut script = Script::new();
+        for step in 0..12 {
+            let (node, ms) = (["a", "b"][step as usize % 2], step * 500);
+            if has_other_work {
+                let mail = json!({"id": step, "order": step});
+                script.change(node, [ms, ms + 1], "mails", Value::Null, mail);
+                let mail = json!({"id": 100 + step, "order": 100 + step});
+                script.change(node, [ms + 2, ms + 3], "mails", Value::Null, mail);
+            }
+            let row = json!({"id": step, "at": time(ms + ahead_ms).floor()});
+            script.change(node, [ms + 4, ms + 5], "runs", Value::Null, row);
+        }
+        script.has_repeat()
+    };
+    assert!(has_repeat(0, false));
+    assert!(!has_repeat(500_000, true));
+    assert!(!has_repeat(0, true));
+}
+
+#[test]
+fn a_change_that_a_skewed_store_has_timed_counts_for_when_it_was_reported() {
+    for skew_ms in [-60_000, 0, 60_000] {
+        let mut script = Script::new();
+        script.0.may_be_skewed = true;
+        script.request("a", 5000, 1);
+        let line = json!({
+            "client": "10.0.0.1:7", "time": time(5001 + skew_ms), "committed": time(5002 + skew_ms),
+            "verb": "INSERT", "table": "mails", "new": {"id": 1},
+        });
+        let line = serde_json::from_value(line).unwrap();
+        script.0.add_line("db", line, 5040 * MS);
+        let made_ns = script.0.attribute(5040 * MS)[0].made_ns;
+        assert!((5000 * MS..5041 * MS).contains(&made_ns), "{made_ns}");
+    }
+}
+
+#[test]
 fn what_a_store_has_lost_is_not_done_twice() {
     let row = |node: &str, step, _| json!({"id": format!("{node}{step}"), "number": step});
     let mut script = Script::with_late_write("items", row, false);
@@ -226,6 +265,68 @@ fn the_work_is_what_a_job_adds_and_a_claim_stays_open_until_another_copy_takes_i
     assert!(profile.has_open_rows("a", 3000 * MS));
     script.change("b", [8000, 8001], "jobs", job(4, "running"), job(4, "done"));
     assert!(!Profile::new(&script.0, &[]).has_open_rows("a", 3000 * MS));
+}
+
+#[test]
+fn a_claim_stays_open_if_the_same_script_finishes_jobs() {
+    let mut script = Script::new();
+    for step in 0..7 {
+        let (ms, member) = (step * 400, json!({"member": step / 2}));
+        let (verb, field) = [("SADD", "new"), ("SREM", "old")][step as usize % 2];
+        script.request("a", ms, 1);
+        let line = json!({
+            "client": "10.0.0.1:7", "time": time(ms + 1), "verb": verb, "path": "claims",
+            "row": format!("claims {}", step / 2), field: member,
+        });
+        script
+            .0
+            .add_line("db", serde_json::from_value(line).unwrap(), 0);
+        script.0.attribute(0);
+    }
+    assert!(Profile::new(&script.0, &[]).has_open_rows("a", 2500 * MS));
+}
+
+#[test]
+fn a_first_claim_is_open_although_another_copy_has_done_all_earlier_jobs() {
+    let mut script = Script::new();
+    let job = |id: i64, state: &str| json!({"id": id, "state": state});
+    for id in 1..=5 {
+        let (node, ms) = (if id < 5 { "b" } else { "a" }, id * 500);
+        script.change(
+            node,
+            [ms, ms + 1],
+            "jobs",
+            job(id, "new"),
+            job(id, "running"),
+        );
+        if id < 5 {
+            let (old, new) = (
+                job(id, "running"),
+                json!({"id": id, "state": "done", "at": time(ms)}),
+            );
+            script.change(node, [ms + 50, ms + 51], "jobs", old, new);
+        }
+    }
+    assert!(Profile::new(&script.0, &[]).has_open_rows("a", 2600 * MS));
+}
+
+#[test]
+fn a_late_removal_is_stale_unless_the_row_is_the_senders_own_or_only_marks_a_shared_job() {
+    let count = |row: Value, is_own: bool, shares_work: bool| {
+        let mut script = Script::new();
+        script.change("b", [5000, 5001], "rows", Value::Null, row.clone());
+        if is_own {
+            script.change("b", [5002, 5003], "rows", row.clone(), Value::Null);
+            script.change("a", [2980, 8899], "rows", Value::Null, row.clone());
+        }
+        script.change("a", [2990, 8900], "rows", row, Value::Null);
+        script.replaced(shares_work).len()
+    };
+    let (lock, mark) = (json!({"id": 6, "owner": "x"}), json!({"id": 6}));
+    assert_eq!(count(lock.clone(), false, true), 2);
+    assert_eq!(count(lock, true, true), 0);
+    assert_eq!(count(mark.clone(), false, false), 1);
+    assert_eq!(count(mark, false, true), 0);
 }
 
 #[test]

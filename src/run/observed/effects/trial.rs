@@ -204,28 +204,29 @@ impl Trial {
             Some(catcher) => catcher.await.ok().flatten(),
             None => None,
         };
-        let outcome =
-            if rival.is_some() || self.holders.len() == 1 || self.has_taken_over(&held, units) {
-                HeldWrite::Accepted
-            } else if waited < self.takeover_within() {
-                // A frozen host keeps its sessions alive, and with them their locks.
-                let is_overdue =
-                    units == 0 && waited > 2 * self.lease + RETRY_MAX + self.log.work_interval();
-                if is_overdue && self.hold.schedule.pauses() && state.cut.is_none() {
-                    let count = self
-                        .end_hold(&held.node, OWN, HoldEnding::ResetOthers)
-                        .await;
-                    state.cut = Some((Instant::now(), count));
-                }
-                return true;
-            } else if self.hold.schedule == Schedule::LongJob {
-                // It has kept its lease while it waited.
-                HeldWrite::Accepted
-            } else if units == 0 {
-                HeldWrite::Blocked
-            } else {
-                HeldWrite::NoTakeover
-            };
+        let has_taken_over = self.has_taken_over(&held, units)
+            && (waited >= self.takeover_within() || !self.holds_up_load(&held));
+        let outcome = if rival.is_some() || self.holders.len() == 1 || has_taken_over {
+            HeldWrite::Accepted
+        } else if waited < self.takeover_within() {
+            // A frozen host keeps its sessions alive, and with them their locks.
+            let is_overdue =
+                units == 0 && waited > 2 * self.lease + RETRY_MAX + self.log.work_interval();
+            if is_overdue && self.hold.schedule.pauses() && state.cut.is_none() {
+                let count = self
+                    .end_hold(&held.node, OWN, HoldEnding::ResetOthers)
+                    .await;
+                state.cut = Some((Instant::now(), count));
+            }
+            return true;
+        } else if self.hold.schedule == Schedule::LongJob {
+            // It has kept its lease while it waited.
+            HeldWrite::Accepted
+        } else if units == 0 {
+            HeldWrite::Blocked
+        } else {
+            HeldWrite::NoTakeover
+        };
         let resumed = state.resumed.unwrap_or_else(Instant::now);
         let needed_cut = state.cut.is_some_and(|(at, count)| {
             count > 0 && resumed - at < RETRY_MAX + self.log.work_interval()
@@ -269,6 +270,17 @@ impl Trial {
             .iter()
             .filter(|line| line.is_work() && line.earliest_ns > held.since_ns);
         later.filter(|line| line.node != held.node).count()
+    }
+
+    /// Whether a frozen sender has a unit of the load in hand. No row shows that if its claim is an item of a list.
+    fn holds_up_load(&self, held: &Held) -> bool {
+        let state = self.log.state();
+        let work = state.work_label.as_deref().unwrap_or_default();
+        let done = state.load.done(&state.ledger, work, &state.lines);
+        let asked_until_ns = held.since_ns + REPORTED_WITHIN.as_nanos() as i64;
+        let mut units = state.load.units.iter();
+        self.hold.schedule.pauses()
+            && units.any(|(unit, &ns)| ns < asked_until_ns && !done.contains_key(unit.as_str()))
     }
 
     fn has_taken_over(&self, held: &Held, units: usize) -> bool {

@@ -31,10 +31,12 @@ pub(super) fn find<'a>(profile: &Profile<'a>, calm_until_ns: i64) -> Vec<Vec<Uni
         }
     }
     let mut units = vec![Vec::new(); profile.effects.len()];
+    let work = profile.main_work();
     for indices in by_object.values() {
         let effects = Vec::from_iter(indices.iter().map(|&index| profile.effects[index]));
         let items = Vec::from_iter(effects.iter().copied().filter(|it| it.is_addition()));
-        let names = names_of_items(profile, &items, calm_until_ns);
+        let is_work = items.iter().any(|item| Some(item.label()) == work);
+        let names = names_of_items(profile, &items, is_work, calm_until_ns);
         let once = statements_written_once(&effects, calm_until_ns);
         for (&index, effect) in indices.iter().zip(effects) {
             for columns in names.iter().filter(|_| effect.is_addition()) {
@@ -53,10 +55,12 @@ pub(super) fn find<'a>(profile: &Profile<'a>, calm_until_ns: i64) -> Vec<Vec<Uni
     units
 }
 
-/// The sets of columns of which each names these items.
+/// The sets of columns of which each names these items. A time names only the application's main work, because
+/// a framework's own records of different jobs may have the same second.
 fn names_of_items<'a>(
     profile: &Profile<'a>,
     items: &[&'a Effect],
+    is_work: bool,
     calm_until_ns: i64,
 ) -> Vec<Vec<&'a str>> {
     let mut varying = BTreeSet::from_iter(items.iter().flat_map(|item| item.changed_columns()));
@@ -87,6 +91,7 @@ fn names_of_items<'a>(
             .copied()
             .filter(|column| names_units(items, column)),
     );
+    names.retain(|column| is_work || !profile.is_time(items[0], column));
     if names.iter().any(|column| !starts_again(items, column)) {
         names.retain(|column| !starts_again(items, column));
     }
