@@ -79,8 +79,10 @@ pub(crate) fn overwrites(history: &History) -> Vec<Overwrite<'_>> {
                 .iter()
                 .rev()
                 .take_while(|op| op.end() > Some(late.start()));
+            // A replica whose writes overlap has several processes.
+            let sender = words::who(late.invoke);
             let mut unseen =
-                unseen.filter(|op| op.process_id() != late.process_id() && op.end() < late.end());
+                unseen.filter(|op| op.end() < late.end() && words::who(op.invoke) != sender);
             found.extend(unseen.next().map(|&newer| Overwrite {
                 pair: [newer, late],
                 repair: all.get(at + 1).copied(),

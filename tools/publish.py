@@ -1,32 +1,37 @@
 #!/usr/bin/env python3
 """Regenerate the reports in results/published.
 
-Every cell runs once. A cell without a violation is repeated until it has 5 passes and, if it tests
-a lock, 20 handovers. All runs are published, inconclusive ones included.
+In `fenced`, every cell runs once. A cell without a violation is repeated until it has 5 passes and, if it tests
+a lock, 20 handovers. `defaults` and `twice` are assessments. All runs are published, inconclusive ones included.
+Each report's `about.toml` interprets its results, so revise it afterwards.
 
-Needs the packages that `./test all` installs. The report `fenced` also needs Maven,
-Go, pip and micromamba, for `schism install`.
+Needs the packages that `./test all` installs, and Maven, Go, npm, pip and micromamba.
 """
 
 import argparse
 import json
+import os
 import subprocess
 import sys
 import tempfile
 from collections import defaultdict
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 FENCED_PARTS = ("consul", "kubernetes", "libraries", "applications", "shedlock")
-REPORTS = {
-    "fenced": ["fenced", *(f"track-record/fenced-{part}" for part in FENCED_PARTS)],
-    "etcd": ["etcd"],
-    "nats": ["nats", "nats-sessions"],
-    "patroni": ["patroni"],
-    "redis": ["redis", "redis-sentinel"],
-    "zookeeper": ["zookeeper"],
+FENCED_SUITES = ["fenced", *(f"track-record/fenced-{part}" for part in FENCED_PARTS)]
+# The directory of each product in examples/defaults, and the arguments of its assessment.
+DEFAULTS = {
+    "etcd": "etcd.env --server-version 3.5.30",
+    "nats": "nats.conf --server-version 2.15.1 --system-param replicas=3",
+    "patroni": "patroni.yml show-config.yml --servers 3",
+    "sentinel": "redis.conf sentinel.conf --servers 3",
+    "zookeeper": "zoo.cfg",
 }
+FRAMEWORKS = ["bee-queue", "bullmq", "celery", "curator", "dramatiq", "etcd-election", "jobrunr", "river", "rq", "taskiq"]
+FRAMEWORK_EVENTS = "app-crash,app-pause,app-restart,outage,shutdown"
 PASSES_MIN = 5
 HANDOVERS_MIN = 20
 RUNS_MAX = 25
@@ -71,6 +76,41 @@ def run_suite(schism: Path, suite: str, results: Path, jobs: int) -> list[Path]:
     return sorted(kept.glob("2*"))
 
 
+def assess(command: list[str | Path], results: Path, cwd: Path, variables: dict[str, str]) -> Path:
+    """Runs or continues one assessment, and returns its directory."""
+    resume = ["--resume"] if results.exists() else []
+    code = subprocess.call([*command, "--results", results, *resume], cwd=cwd, env=os.environ | variables)
+    if code not in (0, 1, 3):
+        sys.exit(code)
+    return next(results.glob("assess-*/latest"))
+
+
+def fenced(schism: Path, results: Path, jobs: int) -> list[Path]:
+    return [path for suite in FENCED_SUITES for path in run_suite(schism, suite, results, jobs)]
+
+
+def defaults(schism: Path, results: Path, _jobs: int) -> list[Path]:
+    for version in ("etcd@3.5.30", "nats@2.15.1"):
+        subprocess.check_call([schism, "install", version])
+    return [
+        assess([schism, "assess", *arguments.split()], results / product, ROOT / "examples/defaults" / product, {})
+        for product, arguments in DEFAULTS.items()
+    ]
+
+
+def twice(schism: Path, results: Path, _jobs: int) -> list[Path]:
+    script = ROOT / "examples/frameworks/assess.sh"
+    path = f"{schism.parent}{os.pathsep}{os.environ['PATH']}"
+    return [
+        assess([script, name, "--event", FRAMEWORK_EVENTS], results / f"{name}{fixed}", ROOT, {"PATH": path, "FIXED": fixed})
+        for name in FRAMEWORKS
+        for fixed in ("", "1")
+    ]
+
+
+REPORTS: dict[str, Callable[[Path, Path, int], list[Path]]] = {"fenced": fenced, "defaults": defaults, "twice": twice}
+
+
 def publish(schism: Path, dirs: list[Path], out: Path) -> None:
     subprocess.check_call([schism, "publish", *dirs, "--out", out])
     subprocess.check_call([schism, "verify", out])
@@ -81,7 +121,7 @@ def main() -> None:
     parser.add_argument("reports", nargs="*", default=list(REPORTS), help=", ".join(REPORTS))
     parser.add_argument("--schism", type=Path, help="the binary to use; by default it is built")
     parser.add_argument("--results", type=Path, help="where runs are kept; runs already there count")
-    parser.add_argument("--jobs", type=int, default=4, help="how many cells run at once")
+    parser.add_argument("--jobs", type=int, default=4, help="how many cells of `fenced` run at once")
     args = parser.parse_args()
     if unknown := set(args.reports) - set(REPORTS):
         parser.error(f"unknown report {min(unknown)}; choose from {', '.join(REPORTS)}")
@@ -90,7 +130,7 @@ def main() -> None:
     schism = args.schism or ROOT / "target/debug/schism"
     results = args.results or Path(tempfile.mkdtemp(prefix="schism-published-"))
     for report in args.reports:
-        dirs = [path for suite in REPORTS[report] for path in run_suite(schism, suite, results, args.jobs)]
+        dirs = REPORTS[report](schism.resolve(), results.resolve(), args.jobs)
         publish(schism, dirs, ROOT / "results/published" / report)
 
 

@@ -134,6 +134,8 @@ pub static PAGES: &[Page] = pages! {
         "systems": "built-in systems, and how to define your own"
             => systems::docs::markdown,
         "client-protocol": "how to write a client in any language",
+        "assessments": "how a cluster is copied, and its events, conditions and risks",
+        "services": "where your service runs, and its events and risks",
         "events": "how schism reads what an application does",
         "histories": "which files `schism check` reads"
             => history::docs::markdown,

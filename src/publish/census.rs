@@ -6,7 +6,7 @@
 //! <census>/<system>/                 one of them: its record, its pages and evidence.tar.zst
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -115,12 +115,12 @@ pub(super) async fn publish<R: Comparable>(
     publisher.deliver()
 }
 
-/// Reads each record once, in the order of their systems.
+/// Reads each record once, in the order of their systems, and otherwise as they were given.
 fn read_records<R: Comparable>(
     dirs: &[PathBuf],
     options: &Options,
 ) -> Result<Vec<(PathBuf, R)>, Failure> {
-    let mut records = Vec::new();
+    let mut records: Vec<(PathBuf, R)> = Vec::new();
     for dir in dirs {
         if dir.join(CENSUS).is_file() {
             for name in read_names::<R>(dir)? {
@@ -133,8 +133,8 @@ fn read_records<R: Comparable>(
             return Err(Failure::usage(why));
         }
     }
-    let identity = |it: &R| (it.head().subject, it.head().started, it.head().id);
-    records.sort_by_key(|it| identity(&it.1));
-    records.dedup_by_key(|it| identity(&it.1));
+    let mut seen = BTreeSet::new();
+    records.retain(|(_, it)| seen.insert((it.head().subject, it.head().started, it.head().id)));
+    records.sort_by_key(|(_, it)| it.head().subject);
     Ok(records)
 }

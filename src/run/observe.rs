@@ -215,6 +215,10 @@ impl Observer {
 
 /// The interval of a cell's polls, if it is longer than usual.
 pub fn slow_poll_interval(cell: &Cell) -> Option<Duration> {
+    // The figures of a service come from its own work, and a single server has no election.
+    if cell.system.events().is_some_and(|source| source.accounts) {
+        return Some(SLOW_SAMPLE_EVERY * if cell.cluster.nodes == 1 { 3 } else { 1 });
+    }
     slow_interval(cell.system_timing().election_timeout, SLOW_SAMPLE_EVERY)
         .filter(|_| cell.sends_probes)
 }

@@ -139,6 +139,7 @@ class Keyspace:
             removed = [{"row": f"{key} {member}", "old": rows.pop(member)} for member in dict.fromkeys(words) if member and member in rows]
             yield from removed or [{"old": {}}]
         elif event in ("del", "rename_from"):
+            yield from ({"row": f"{key} {row}", "old": old} for row, old in self.keys.get(key, {}).items() if row)
             yield {"row": key, "expires": key in self.expiring, "old": self.forget(key) or {}}
         else:
             same = self.keys.get(key, {}).get("", {})

@@ -272,6 +272,63 @@ fn a_job_that_leaves_its_queue_before_it_is_done_is_lost_and_the_check_finds_it(
     assert_contains(&out, &expected);
 }
 
+/// Keeps a job in a list while it works, and takes back one that has been there for 4 s. Its start has writes of its own.
+const CLAIMER: &str = r#"
+import os, time, redis
+store = redis.Redis.from_url(os.environ["REDIS_URL"])
+for step in range(5):
+    store.sadd("declared", f"{os.getpid()} {os.environ['SCHISM_COPY']} {step}")
+    time.sleep(0.4)
+time.sleep(1)
+seen = {}
+while True:
+    if job := store.lmove("jobs", "active"):
+        store.rpush("done", job)
+        store.lrem("active", 1, job)
+    for job in store.lrange("active", 0, -1):
+        if time.monotonic() > seen.setdefault(job, time.monotonic()) + 4 and store.lrem("active", 1, job):
+            store.rpush("jobs", job)
+    time.sleep(0.1)
+"#;
+
+fn assess_claimer(events: &str, code: i32) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    let load =
+        "import itertools, os, time, redis\nstore = redis.Redis.from_url(os.environ['REDIS_URL'])
+for job in itertools.count(1001):\n store.rpush('jobs', job); print(job); time.sleep(0.3)";
+    write(dir.path(), "load.py", load);
+    write(dir.path(), "app.py", CLAIMER);
+    // A package of the service may have the name of its store.
+    std::fs::create_dir(dir.path().join("redis")).unwrap();
+    write(dir.path(), "redis/client.go", "package redis\n");
+    let commands = [
+        "--app=/usr/bin/python3 app.py",
+        "--load=/usr/bin/python3 load.py",
+    ];
+    assess(
+        dir.path(),
+        &format!("redis --event {events}"),
+        &commands,
+        code,
+    )
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_late_write_waits_for_the_job_that_only_a_list_claims() {
+    let out = assess_claimer("app-late-write", 1);
+    assert_contains(&out, &["If a write arrives late, work is done twice."]);
+    let mut harmful = out.lines().filter(|line| line.contains("harmful: "));
+    assert!(harmful.any(|line| line.contains("RPUSH done")), "{out}");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_clock_jump_of_the_store_does_not_move_the_work() {
+    let out = assess_claimer("clock-jump", 0);
+    assert_contains(&out, &["✓ redis has a clock jump"]);
+}
+
 #[test]
 fn a_load_needs_a_program() {
     let dir = tempfile::tempdir().unwrap();

@@ -10,7 +10,9 @@ use crate::runner::shards::ShardArgs;
 
 /// Arguments of `schism assess`.
 #[derive(Debug, Clone, Args)]
-#[command(after_help = "`schism docs assess` describes the events and the report.")]
+#[command(
+    after_help = "`schism docs assess` is the guide. `schism docs assessments` and `schism docs services` list the events."
+)]
 pub struct AssessArgs {
     /// The configuration files of etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS, or their directory;
     /// a Compose file or Kubernetes manifests; a running cluster to copy, as ssh://HOST..., docker://PROJECT or

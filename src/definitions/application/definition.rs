@@ -452,7 +452,7 @@ mod tests {
     #[test]
     fn every_built_in_system_can_host_a_program_whose_command_stays_text() {
         let command = "echo '{{ip}}' ${#HOME} \"{% x %}\" ''\x27\x27; true";
-        let manual = include_str!("../../../docs/guides/applications.md");
+        let manual = include_str!("../../../docs/reference/services.md");
         for name in systems::names() {
             let (script, variables) = start_script(&program(command), &[name]);
             assert!(script.contains(&shell::quote(command)), "{script}");

@@ -34,7 +34,7 @@ const EXIT_HINT: &str = "Run the program in the foreground, and put one that exi
 const NO_EFFECTS_HINT: &str = "give the program work with --load. If no store sees its work, give --works a pattern for \
     the line that it prints after each unit";
 const ADDRESS_HINT: &str = "It can reach only the servers of the test, and write only in its own directory and /tmp: \
-    see `schism docs applications` for the variables that have their addresses";
+    see `schism docs services` for the variables that have their addresses";
 
 /// Returns when the program has worked often enough to show its rhythm, and all its copies stay up.
 pub(super) async fn wait_for_rhythm(

@@ -57,7 +57,7 @@ fn table_of_method(all: &Assessment) -> Block {
     table_of(facts)
 }
 
-/// The name of an assessment. A later one of the same subject has the words that its command adds to the first's.
+/// The name of an assessment, with the words that its command has, and another's of the same subject lacks.
 fn title_of((name, all): &(String, Assessment), named: &[&(String, Assessment)]) -> String {
     let subject = all.head().subject;
     let words_of = |all: &Assessment| {
@@ -66,12 +66,14 @@ fn title_of((name, all): &(String, Assessment), named: &[&(String, Assessment)])
         let text = shown_options(&options);
         Vec::from_iter(text.split([' ', '\'']).map(str::to_owned))
     };
-    let first = named.iter().find(|it| it.1.head().subject == subject);
-    let known = first.map(|it| words_of(&it.1)).unwrap_or_default();
+    let alike = named.iter().filter(|it| it.1.head().subject == subject);
+    let commands = Vec::from_iter(alike.map(|it| words_of(&it.1)));
     let mut added = words_of(all);
-    added.retain(|word| !word.is_empty() && !known.contains(word));
-    if added.is_empty() {
+    added.retain(|word| !word.is_empty() && commands.iter().any(|other| !other.contains(word)));
+    if commands.iter().filter(|it| **it == words_of(all)).count() > 1 {
         name.clone()
+    } else if added.is_empty() {
+        subject
     } else {
         format!("{subject} with {}", added.join(" "))
     }

@@ -358,7 +358,12 @@ pub fn evidence<'a>(all: &'a Assessment, result: &'a EventResult) -> Option<&'a 
             risks.iter().filter(shows).count(),
         )
     };
-    result.runs.iter().max_by_key(shown)
+    if result.event.aims.is_empty() {
+        result.runs.iter().max_by_key(shown)
+    } else {
+        // A plain late write comes first, and is easier to follow than a race with the successor.
+        result.runs.iter().rev().max_by_key(shown)
+    }
 }
 
 pub fn fact(label: impl ToString, text: impl ToString) -> Fact {

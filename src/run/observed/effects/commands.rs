@@ -1,6 +1,5 @@
 //! The team's own commands in a run: the load that asks for units, and the check of its invariant.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checkers::effects::PRIVATE_TEXT;
@@ -70,14 +69,10 @@ pub(in crate::run::observed) async fn await_load(cell: &Cell, log: &ObservedLog)
             .or(state.work_label.clone())
             .unwrap_or_default();
         let done = state.load.done(&state.ledger, &work, &state.lines);
-        let missing = BTreeSet::from_iter(
-            state
-                .load
-                .due()
-                .filter(|(unit, _)| !done.contains_key(unit)),
-        );
+        let due = state.load.asked_until(Some(now_ns), &done);
+        let missing = due.iter().filter(|it| !done.contains_key(it.0)).count();
         // The service has worked for a while, so a load of which nothing is done names other units.
-        missing.is_empty() || missing.len() == state.load.due().count()
+        missing == 0 || missing == due.len()
     };
     let deadline = Instant::now() + DONE_WITHIN + log.work_interval();
     while !is_all_done() && Instant::now() < deadline && log.ensure_no_error().is_ok() {

@@ -66,9 +66,19 @@ impl Load {
         sources.into_values().max_by_key(count).unwrap_or_default()
     }
 
-    pub(super) fn due(&self) -> impl Iterator<Item = (&str, i64)> {
-        let units = self.units.iter().map(|(unit, &ns)| (unit.as_str(), ns));
-        units.filter(|&(_, ns)| Some(ns) <= self.due_until_ns)
+    /// The units that it has printed until this time. If those that were done are single words, a longer line is
+    /// only the log of a library.
+    pub(super) fn asked_until(
+        &self,
+        until_ns: Option<i64>,
+        done: &BTreeMap<&str, i64>,
+    ) -> Vec<(&str, i64)> {
+        let is_word = |unit: &str| !unit.contains(' ');
+        let all = self.units.iter().map(|(unit, &ns)| (unit.as_str(), ns));
+        let mut known = all.clone().filter(|it| done.contains_key(it.0)).peekable();
+        let has_only_words = known.peek().is_some() && known.all(|it| is_word(it.0));
+        all.filter(|&(unit, ns)| Some(ns) <= until_ns && (is_word(unit) || !has_only_words))
+            .collect()
     }
 
     /// A unit that was never done is lost only if a later one was done. Otherwise the service may be behind.
@@ -85,7 +95,7 @@ impl Load {
             .filter(|(unit, _)| done.contains_key(unit.as_str()));
         let overtaken_ns = of_done.map(|(_, &ns)| ns).max();
         let mut operations = Vec::from_iter(self.check.clone());
-        for (unit, asked_ns) in self.due() {
+        for (unit, asked_ns) in self.asked_until(self.due_until_ns, &done) {
             let kind = match done.get(unit) {
                 Some(_) => Kind::Ok,
                 None if overtaken_ns > self.due_until_ns => Kind::Fail,
@@ -98,5 +108,24 @@ impl Load {
             operations.push(operation);
         }
         operations
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_of_a_log_is_no_unit_beside_those_that_are_words() {
+        let count_asked = |lines: [&str; 3], done: &str| {
+            let load = Load {
+                units: lines.map(|line| (line.to_owned(), 0)).into(),
+                ..Load::default()
+            };
+            load.asked_until(Some(0), &[(done, 0)].into()).len()
+        };
+        assert_eq!(count_asked(["1", "2", "ERROR no connection"], "1"), 2);
+        assert_eq!(count_asked(["job 1", "job 2", "job 3"], "job 1"), 3);
+        assert_eq!(count_asked(["job 1", "job 2", "job 3"], "1"), 3);
     }
 }

@@ -16,6 +16,7 @@ use super::harm::Overwrites;
 use super::held::TrialRecord;
 use super::ledger::Effect;
 use super::profile::Profile;
+use super::selection::Selection;
 use super::units::{self, Unit};
 use crate::definitions::events::WriteKind;
 use crate::definitions::suite::Cell;
@@ -96,7 +97,13 @@ pub(in crate::run::observed) fn judge(
         ..Judgement::default()
     };
     let mut numbers = Numbers::default();
+    let mut selection = Selection::new(&profile, judgement.work.as_deref(), faults);
     for (&effect, units) in profile.effects.iter().zip(&units) {
+        judgement.shows_harm |=
+            !units.is_empty() || effect.row.is_some() && profile.is_substantial(effect);
+        if !selection.includes(effect) && units.is_empty() {
+            continue;
+        }
         let replaced = overwrites.replaced_columns(effect);
         let mut operation = numbers.operation_of(effect, units, &replaced);
         operation.value[PRIVATE_TEXT] = system
@@ -104,8 +111,6 @@ pub(in crate::run::observed) fn judge(
             .hide(describe(&profile, effect, units, &replaced))
             .into();
         judgement.operations.push(operation);
-        judgement.shows_harm |=
-            !units.is_empty() || effect.row.is_some() && profile.is_substantial(effect);
     }
     let mut sees_only_lease = false;
     if system.events().is_some_and(|source| source.works.is_none()) {

@@ -14,7 +14,7 @@ const SIGNATURE_COUNT_MIN: usize = 3;
 const RHYTHM_REQUESTS: usize = 3;
 const RHYTHM_NS: i64 = 1_000_000_000;
 /// A job passes through fewer states than this with one statement.
-const REWRITES_MIN: usize = 5;
+pub(super) const REWRITES_MIN: usize = 5;
 /// How many labels the name of a request lists.
 const LABELS_MAX: usize = 2;
 

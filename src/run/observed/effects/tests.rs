@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use super::harm::Overwrites;
 use super::ledger::Ledger;
 use super::profile::Profile;
+use super::selection::Selection;
 use super::units;
 use super::values::{as_time_s, shape_of};
 
@@ -327,6 +328,47 @@ fn a_late_removal_is_stale_unless_the_row_is_the_senders_own_or_only_marks_a_sha
     assert_eq!(count(lock, true, true), 0);
     assert_eq!(count(mark.clone(), false, false), 1);
     assert_eq!(count(mark, false, true), 0);
+}
+
+#[test]
+fn a_history_keeps_the_work_and_the_shared_rows_but_few_of_a_copys_own() {
+    let mut script = Script::new();
+    let row = |id: &str, step: i64| json!({"id": id, "step": step});
+    for step in 1..=20 {
+        let (node, ms) = (if step < 20 { "a" } else { "b" }, step * 1000);
+        for (offset, table, id) in [
+            (0, "prices", node),
+            (2, "jobs", "all"),
+            (4, "workers", node),
+        ] {
+            let times = [ms + offset, ms + offset + 1];
+            script.change(node, times, table, row(id, step - 1), row(id, step));
+        }
+    }
+    let profile = Profile::new(&script.0, &[]);
+    let fault = 10_000 * MS..i64::MAX;
+    let faults = std::slice::from_ref(&fault);
+    let mut selection = Selection::new(&profile, Some("UPDATE prices"), faults);
+    let mut kept = profile.effects.clone();
+    kept.retain(|effect| selection.includes(effect));
+    let count = |table: &str| kept.iter().filter(|it| it.object == table).count();
+    assert_eq!(["prices", "jobs", "workers"].map(count), [20, 20, 4]);
+}
+
+#[test]
+fn two_workers_with_the_same_pid_are_no_repeat() {
+    let mut script = Script::new();
+    for (start, node, pid) in [(0, "a", 7), (10, "b", 7), (5000, "a", 19)] {
+        let row = |count: i64| json!({"id": start, "pid": pid, "count": count});
+        script.change(node, [start, start + 1], "workers", Value::Null, row(0));
+        for count in 1..=6 {
+            let ms = start + count * 400;
+            script.change(node, [ms, ms + 1], "workers", row(count - 1), row(count));
+            let mail = json!({"id": ms, "order": ms});
+            script.change(node, [ms + 2, ms + 3], "mails", Value::Null, mail);
+        }
+    }
+    assert!(!script.has_repeat());
 }
 
 #[test]

@@ -33,6 +33,8 @@ const LONG_JOB_MIN: Duration = Duration::from_secs(35);
 const SUCCESSOR_UNITS: usize = 3;
 /// An account reports a change within this time.
 const REPORTED_WITHIN: Duration = Duration::from_millis(400);
+/// The load's line for a unit is read within this time of the work on it.
+const PRINTED_WITHIN: Duration = Duration::from_secs(2);
 /// A standby asks for a lock that has become free within this time.
 const RETRY_MAX: Duration = Duration::from_secs(3);
 
@@ -204,8 +206,7 @@ impl Trial {
             Some(catcher) => catcher.await.ok().flatten(),
             None => None,
         };
-        let has_taken_over = self.has_taken_over(&held, units)
-            && (waited >= self.takeover_within() || !self.holds_up_load(&held));
+        let has_taken_over = self.has_taken_over(&held, units, waited);
         let outcome = if rival.is_some() || self.holders.len() == 1 || has_taken_over {
             HeldWrite::Accepted
         } else if waited < self.takeover_within() {
@@ -272,26 +273,42 @@ impl Trial {
         later.filter(|line| line.node != held.node).count()
     }
 
-    /// Whether a frozen sender has a unit of the load in hand. No row shows that if its claim is an item of a list.
-    fn holds_up_load(&self, held: &Held) -> bool {
+    /// Whether all units that the load had asked for before the hold are done. `None` without a load.
+    fn is_earlier_load_done(&self, held: &Held) -> Option<bool> {
         let state = self.log.state();
         let work = state.work_label.as_deref().unwrap_or_default();
         let done = state.load.done(&state.ledger, work, &state.lines);
-        let asked_until_ns = held.since_ns + REPORTED_WITHIN.as_nanos() as i64;
-        let mut units = state.load.units.iter();
-        self.hold.schedule.pauses()
-            && units.any(|(unit, &ns)| ns < asked_until_ns && !done.contains_key(unit.as_str()))
+        let asked_until_ns = held.since_ns + PRINTED_WITHIN.as_nanos() as i64;
+        let asked = state.load.asked_until(Some(asked_until_ns), &done);
+        (!asked.is_empty()).then(|| asked.iter().all(|it| done.contains_key(it.0)))
     }
 
-    fn has_taken_over(&self, held: &Held, units: usize) -> bool {
+    /// Whether the held request would have done a unit of work.
+    fn holds_work(&self) -> bool {
+        let state = self.log.state();
+        let mut effects = state.ledger.effects.iter();
+        self.hold.schedule.message() == Direction::Request
+            && effects
+                .any(|it| it.commit.form == self.hold.form && Some(it.label()) == state.work_label)
+    }
+
+    /// Rows do not show a claim that is an item of a list, or that the load itself has released. The load's units do.
+    fn has_taken_over(&self, held: &Held, units: usize, waited: Duration) -> bool {
         let units_min = if self.log.is_slow() {
             1
         } else {
             SUCCESSOR_UNITS
         };
-        let state = self.log.state();
-        units >= units_min
-            && !Profile::new(&state.ledger, &self.harmless).has_open_rows(&held.node, held.since_ns)
+        match self.is_earlier_load_done(held) {
+            _ if units < units_min => false,
+            Some(true) if self.shares_work && self.holds_work() => waited > PRINTED_WITHIN,
+            Some(false) if self.hold.schedule.pauses() && waited < self.takeover_within() => false,
+            _ => {
+                let state = self.log.state();
+                let profile = Profile::new(&state.ledger, &self.harmless);
+                !profile.has_open_rows(&held.node, held.since_ns)
+            }
+        }
     }
 }
 

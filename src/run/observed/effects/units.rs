@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ledger::Effect;
-use super::profile::Profile;
+use super::profile::{Profile, REWRITES_MIN};
 use super::values::{as_time_s, natural_order};
 
 /// A column names units if this share of each replica's values differ, and if they rise as often or are long.
@@ -36,6 +36,9 @@ pub(super) fn find<'a>(profile: &Profile<'a>, calm_until_ns: i64) -> Vec<Vec<Uni
         let effects = Vec::from_iter(indices.iter().map(|&index| profile.effects[index]));
         let items = Vec::from_iter(effects.iter().copied().filter(|it| it.is_addition()));
         let is_work = items.iter().any(|item| Some(item.label()) == work);
+        if !is_work && are_registrations(profile, &items) {
+            continue;
+        }
         let names = names_of_items(profile, &items, is_work, calm_until_ns);
         let once = statements_written_once(&effects, calm_until_ns);
         for (&index, effect) in indices.iter().zip(effects) {
@@ -53,6 +56,16 @@ pub(super) fn find<'a>(profile: &Profile<'a>, calm_until_ns: i64) -> Vec<Vec<Uni
         }
     }
     units
+}
+
+/// Whether most of these rows keep changing, as the records of a framework's workers do. Their values, such as a
+/// pid, may be equal by chance.
+fn are_registrations(profile: &Profile<'_>, items: &[&Effect]) -> bool {
+    let keeps_changing = |item: &&&Effect| {
+        let row = item.row.as_deref();
+        row.is_some_and(|row| profile.rows[&(&*item.object, row)].len() > REWRITES_MIN)
+    };
+    2 * items.iter().filter(keeps_changing).count() > items.len()
 }
 
 /// The sets of columns of which each names these items. A time names only the application's main work, because
