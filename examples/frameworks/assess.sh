@@ -48,7 +48,7 @@ python_load="${fixed}.venv/bin/python with_$name.py"
 case $name in
     celery) service=("${on_redis[@]}" --load "$python_load" --app "${fixed}.venv/bin/celery -A with_celery worker") ;;
     dramatiq) service=("${on_redis[@]}" --load "$python_load" --app "${fixed}.venv/bin/dramatiq with_dramatiq") ;;
-    rq) service=("${on_redis[@]}" --load "$python_load" --app "${fixed}.venv/bin/rq worker --url \$REDIS_URL${FIXED:+ --job-monitoring-interval 5 --maintenance-interval 10}") ;;
+    rq) service=("${on_redis[@]}" --load "$python_load" --app "${fixed}.venv/bin/rq worker --config orders --url \$REDIS_URL${FIXED:+ --job-monitoring-interval 5 --maintenance-interval 10}") ;;
     taskiq) service=("${on_redis[@]}" --load "$python_load" --app "${fixed}.venv/bin/taskiq worker with_taskiq:broker") ;;
     bullmq | bee-queue) service=("${on_redis[@]}" --load "${fixed}node $name.js load" --app "${fixed}node $name.js") ;;
     river) service=(postgres --mock PROVIDER_URL --setup 'bin/river migrate' --load 'bin/river load' --app "${fixed}bin/river") ;;

@@ -13,8 +13,6 @@ use systems::scratch::Scratch;
 pub use self::limits::check_histories;
 
 const LEVEL: i32 = 12;
-/// An archive is written once and kept for long. This makes one of services a fifth smaller than `LEVEL` does.
-const ARCHIVE_LEVEL: i32 = 19;
 
 /// Where the files of a report are.
 pub(super) struct Evidence {
@@ -51,7 +49,7 @@ impl Evidence {
 
 /// Archives a directory. The same files give the same bytes.
 pub fn pack(dir: &Path) -> io::Result<Vec<u8>> {
-    let mut archive = tar::Builder::new(zstd::Encoder::new(Vec::new(), ARCHIVE_LEVEL)?);
+    let mut archive = tar::Builder::new(zstd::Encoder::new(Vec::new(), LEVEL)?);
     archive.mode(tar::HeaderMode::Deterministic);
     let mut pending = vec![PathBuf::new()];
     while let Some(name) = pending.pop() {

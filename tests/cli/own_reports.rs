@@ -167,37 +167,18 @@ fn a_comparison_has_its_table_before_the_notes_and_the_changes_beside_the_defaul
     }
 }
 
-/// Whether the second verdict is no pass, and lists every fingerprint of the first.
-fn loses_no_violation(recorded: &str, now: &str) -> bool {
-    let (_, verdict) = recorded.split_once("it is recorded as ").unwrap();
-    let fingerprints = verdict.split_once('(').map_or("", |(_, list)| list);
-    let mut fingerprints = fingerprints.trim_end_matches(')').split(", ");
-    !now.starts_with("passed") && fingerprints.all(|fingerprint| now.contains(fingerprint))
-}
-
 #[test]
 fn published_reports_verify_and_have_enough_runs() {
     let published = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/results/published"));
     let reports = records::night::folders(published);
     assert!(!reports.is_empty());
     for name in reports {
-        // `defaults` has only one run for each risk. Today's rules are stricter with some runs of the others.
-        let code = if ["defaults", "census", "fenced"].contains(&name.as_str()) {
-            3
-        } else {
-            0
-        };
+        // `defaults` has only one run for each risk.
+        let code = if name == "defaults" { 3 } else { 0 };
         let verified = assert_exit_and_output(published, &format!("verify {name}"), code, "");
-        let mut problems = verified.stdout.lines();
-        problems.next_back();
-        for problem in problems {
-            let is_explained = match problem.split_once(", but today's rules give ") {
-                Some((recorded, now)) => loses_no_violation(recorded, now),
-                None => {
-                    problem.starts_with("Another version of schism")
-                        || name == "defaults" && problem.contains("the author left them out")
-                }
-            };
+        for problem in verified.stdout.lines().rev().skip(1) {
+            let is_explained = problem.starts_with("Another version of schism")
+                || problem.contains("the author left them out");
             assert!(is_explained, "{name}: {problem}");
         }
         let warnings = verified.stderr;
@@ -220,18 +201,5 @@ fn published_reports_verify_and_have_enough_runs() {
     let sizes = run_to_exit(&mut program_command(published, "find", &files)).stdout;
     assert!(sizes.lines().count() < 250);
     let bytes: u64 = sizes.lines().map(|size| size.parse::<u64>().unwrap()).sum();
-    // The census keeps the wire messages of every case, and has a budget of its own.
-    let census = run_to_exit(&mut program_command(
-        published.join("census"),
-        "find",
-        &files,
-    ))
-    .stdout;
-    let census: u64 = census
-        .lines()
-        .map(|size| size.parse::<u64>().unwrap())
-        .sum();
-    for (part, budget) in [(census, 30_000_000), (bytes - census, 25_000_000)] {
-        assert!((1..budget).contains(&part), "{part}");
-    }
+    assert!((1..25_000_000).contains(&bytes), "{bytes}");
 }

@@ -1,4 +1,7 @@
-"""Charges orders with RQ. Start a worker with `rq worker --url $REDIS_URL`."""
+"""Charges orders with RQ. Start a worker with `rq worker --config orders --url $REDIS_URL`.
+
+`--config` imports the job's module once, which RQ would otherwise do in the process that it forks for each job.
+"""
 
 import os
 

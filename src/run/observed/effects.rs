@@ -15,6 +15,7 @@ mod load;
 mod operations;
 mod profile;
 mod reader;
+mod retries;
 mod selection;
 #[cfg(test)]
 mod tests;

@@ -170,7 +170,7 @@ pub fn quotes_of_stale_write(
         None => "stood until the end".to_owned(),
     };
     let why = format!(
-        "{} had last heard from a store at {}. Its value {fate}.",
+        "{} decided on it with what it knew at {}. Its value {fate}.",
         stale.node,
         time(known_ns)
     );

@@ -16,6 +16,7 @@ use super::harm::Overwrites;
 use super::held::TrialRecord;
 use super::ledger::Effect;
 use super::profile::Profile;
+use super::retries;
 use super::selection::Selection;
 use super::units::{self, Unit};
 use crate::definitions::events::WriteKind;
@@ -79,6 +80,9 @@ pub(in crate::run::observed) fn judge(
     let closed_ns = state.closed_ns.unwrap_or(i64::MAX);
     ledger.effects.retain(|effect| effect.made_ns <= closed_ns);
     let (system, params) = (&cell.system, &cell.system_params);
+    if !system.shares_work(params) {
+        retries::backdate(&mut ledger.effects);
+    }
     let mut harmless = system.harmless_objects(params);
     let profile = Profile::new(&ledger, &harmless);
     harmless.retain(|name| ledger.effects.iter().all(|effect| effect.object != *name));
@@ -87,7 +91,7 @@ pub(in crate::run::observed) fn judge(
         .map(|fault| fault.start)
         .min()
         .unwrap_or(i64::MAX);
-    let units = units::find(&profile, calm_until_ns);
+    let units = units::find(&profile, &state.load, calm_until_ns);
     let overwrites = Overwrites::new(&profile, faults, system.shares_work(params));
     let mut judgement = Judgement {
         work: (system.work_label(params))

@@ -3,7 +3,9 @@ use serde_json::{Value, json};
 
 use super::harm::Overwrites;
 use super::ledger::Ledger;
+use super::load::Load;
 use super::profile::Profile;
+use super::retries;
 use super::selection::Selection;
 use super::units;
 use super::values::{as_time_s, shape_of};
@@ -111,9 +113,13 @@ impl Script {
     }
 
     fn has_repeat(&self) -> bool {
+        self.has_repeat_under(&Load::default())
+    }
+
+    fn has_repeat_under(&self, load: &Load) -> bool {
         let profile = Profile::new(&self.0, &[]);
         let mut seen = std::collections::BTreeSet::new();
-        let mut all = units::find(&profile, FAULT_MS[0] * MS)
+        let mut all = units::find(&profile, load, FAULT_MS[0] * MS)
             .into_iter()
             .flatten();
         !all.all(|unit| seen.insert(unit))
@@ -197,7 +203,7 @@ fn a_second_names_the_work_that_was_scheduled_for_it_but_not_a_record_of_other_w
                 let mail = json!({"id": 100 + step, "order": 100 + step});
                 script.change(node, [ms + 2, ms + 3], "mails", Value::Null, mail);
             }
-            let row = json!({"id": step, "at": time(ms + ahead_ms).floor()});
+            let row = json!({"id": 1000 + step, "at": time(ms + ahead_ms).floor()});
             script.change(node, [ms + 4, ms + 5], "runs", Value::Null, row);
         }
         script.has_repeat()
@@ -369,6 +375,64 @@ fn two_workers_with_the_same_pid_are_no_repeat() {
         }
     }
     assert!(!script.has_repeat());
+}
+
+#[test]
+fn a_retry_on_a_new_connection_is_stale_unless_its_sender_leads_again() {
+    let count_stale = |writers: &str, takes_lock: bool, port: u16| {
+        let mut script = Script::new();
+        let row = |step: i64| json!({"id": 1, "amount": step * 37 % 101});
+        let lock = |node: &str| json!({"id": 1, "holder": node});
+        script.change("b", [4000, 4001], "lock", lock("a"), lock("b"));
+        for (step, writer) in (1..).zip(writers.chars()) {
+            let ms = if step <= 2 {
+                step * 1000
+            } else {
+                4000 + step * 1000
+            };
+            if step == 6 && takes_lock {
+                script.change("a", [ms - 9, ms - 8], "lock", lock("b"), lock("a"));
+            }
+            script.change(
+                &writer.to_string(),
+                [ms, ms + 1],
+                "prices",
+                row(step - 1),
+                row(step),
+            );
+        }
+        let retry = script
+            .0
+            .effects
+            .iter_mut()
+            .find(|it| it.made_ns > 10_000 * MS);
+        retry.unwrap().statement.port = port;
+        retries::backdate(&mut script.0.effects);
+        script.replaced(false).len()
+    };
+    assert_eq!(count_stale("aabbbabb", false, 8), 1);
+    assert_eq!(count_stale("aabbbabb", false, 7), 0);
+    assert_eq!(count_stale("aabbbabb", true, 8), 0);
+    assert_eq!(count_stale("aabbbaaa", false, 8), 0);
+}
+
+#[test]
+fn jobs_that_finish_out_of_order_are_named_by_the_load_or_by_their_rise_overall() {
+    let script_of = |count: i64| {
+        let mut script = Script::new();
+        let reversed_batches = (0..count).map(|step| 1000 + step / 4 * 4 + 3 - step % 4);
+        for (step, order) in (0..).zip(reversed_batches.chain([1000 + count - 2])) {
+            let (ms, mail) = (step * 500, json!({"id": step, "order": order}));
+            script.change("a", [ms, ms + 1], "mails", Value::Null, mail);
+        }
+        script
+    };
+    let load = Load {
+        units: (1000..1012).map(|order| (order.to_string(), 0)).collect(),
+        ..Load::default()
+    };
+    assert!(script_of(12).has_repeat_under(&load));
+    assert!(script_of(24).has_repeat());
 }
 
 #[test]

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ledger::Effect;
+use super::load::Load;
 use super::profile::{Profile, REWRITES_MIN};
 use super::values::{as_time_s, natural_order};
 
@@ -12,6 +13,9 @@ use super::values::{as_time_s, natural_order};
 const DISTINCT_SHARE: f64 = 0.8;
 const RISING_SHARE: f64 = 0.7;
 const LONG_CHARS: usize = 10;
+/// Jobs that run side by side finish out of order. With this many values, each of the later half exceeds its
+/// counterpart in the earlier half by chance only once in a thousand times.
+const HALVED_MIN: usize = 20;
 /// With fewer items, one column may repeat a value by chance, so the whole item must repeat.
 const ITEMS_MIN: usize = 8;
 /// A time this close to its write is only the time of writing.
@@ -23,7 +27,11 @@ const ONCE_SHARE: f64 = 0.6;
 pub(super) type Unit<'a> = Vec<(&'a str, &'a str)>;
 
 /// The units of each effect, by its index in [`Profile::effects`]. The first fault began at `calm_until_ns`.
-pub(super) fn find<'a>(profile: &Profile<'a>, calm_until_ns: i64) -> Vec<Vec<Unit<'a>>> {
+pub(super) fn find<'a>(
+    profile: &Profile<'a>,
+    load: &Load,
+    calm_until_ns: i64,
+) -> Vec<Vec<Unit<'a>>> {
     let mut by_object: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, effect) in profile.effects.iter().enumerate() {
         if !profile.queues.contains(&*effect.object) && profile.is_substantial(effect) {
@@ -39,7 +47,10 @@ pub(super) fn find<'a>(profile: &Profile<'a>, calm_until_ns: i64) -> Vec<Vec<Uni
         if !is_work && are_registrations(profile, &items) {
             continue;
         }
-        let names = names_of_items(profile, &items, is_work, calm_until_ns);
+        let mut names = names_of_items(profile, &items, is_work, calm_until_ns);
+        if is_work && names.is_empty() {
+            names.extend(column_of_load(&items, load, calm_until_ns).map(|column| vec![column]));
+        }
         let once = statements_written_once(&effects, calm_until_ns);
         for (&index, effect) in indices.iter().zip(effects) {
             for columns in names.iter().filter(|_| effect.is_addition()) {
@@ -56,6 +67,20 @@ pub(super) fn find<'a>(profile: &Profile<'a>, calm_until_ns: i64) -> Vec<Vec<Uni
         }
     }
     units
+}
+
+/// The column that has the load's units, in whatever order they were done, unless a unit has several items anyway.
+fn column_of_load<'a>(items: &[&'a Effect], load: &Load, calm_until_ns: i64) -> Option<&'a str> {
+    let calm = &items[..items.partition_point(|item| item.made_ns < calm_until_ns)];
+    let mut columns = items[0].changed_columns().into_iter();
+    columns.find(|&column| {
+        let values = items.iter().filter_map(|item| item.new_value(column));
+        let count = values.filter(|it| load.units.contains_key(*it)).count();
+        !items[0].key_columns.iter().any(|key| key == column)
+            && count as f64 >= DISTINCT_SHARE * items.len() as f64
+            && distinct_values(items, column) > 1
+            && distinct_values(calm, column) == calm.len()
+    })
 }
 
 /// Whether most of these rows keep changing, as the records of a framework's workers do. Their values, such as a
@@ -154,9 +179,13 @@ fn names_units(items: &[&Effect], column: &str) -> bool {
         .values()
         .flatten()
         .all(|value| value.len() >= LONG_CHARS);
+    let all = Vec::from_iter(items.iter().filter_map(|item| item.new_value(column)));
+    let mut halves = all.iter().zip(&all[all.len().div_ceil(2)..]);
+    let rises_overall =
+        all.len() >= HALVED_MIN && halves.all(|(early, late)| natural_order(early, late).is_lt());
     pairs > 0
         && distinct as f64 >= DISTINCT_SHARE * count as f64
-        && (rising as f64 >= RISING_SHARE * f64::from(pairs) || are_long)
+        && (rising as f64 >= RISING_SHARE * f64::from(pairs) || are_long || rises_overall)
 }
 
 /// Whether the column returns to its first value, as a counter does that each process keeps for itself.
