@@ -26,6 +26,10 @@ pub(super) type Followers = Mutex<BTreeMap<PathBuf, LogFollower>>;
 
 /// Polls a file here, which costs far less than a request from the controller for each poll. Returns whether
 /// it has unread bytes, and for how long it had none.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "this runs on a blocking thread of the agent, which has no clock of a run"
+)]
 pub(super) fn await_bytes(followers: &Followers, path: &Path) -> io::Result<(bool, Duration)> {
     let (start, mut quiet) = (Instant::now(), Duration::ZERO);
     for _ in 0..POLLS {
