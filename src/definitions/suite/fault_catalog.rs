@@ -41,7 +41,7 @@ impl Cell {
 
     /// Whether a fault may change a wall clock.
     pub fn moves_clocks(&self) -> bool {
-        let mut faults = self.possible_faults().into_iter();
+        let mut faults = self.possible_faults();
         faults.any(|(fault, params)| moves_clock(fault, &params))
     }
 
