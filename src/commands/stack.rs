@@ -12,6 +12,9 @@ use crate::definitions::suite::split_version_unless_dir;
 
 pub const STORES: &str = "name its stores, such as `redis postgres mysql`, their configuration files, or a Compose file that has them";
 
+/// The extensions of a store's own configuration files.
+const SETTINGS: [&str; 4] = ["cfg", "cnf", "conf", "hcl"];
+
 /// The arguments, by what they name.
 #[derive(Default)]
 pub struct Stack {
@@ -92,7 +95,19 @@ impl Stack {
 /// Whether a built-in store is meant, although a directory without any configuration has its name, as a
 /// service's package `redis` does.
 fn is_only_namesake(argument: &str) -> bool {
-    systems::find(argument).is_some() && matches!(Configuration::read(&[argument.into()]), Ok(None))
+    // No reader knows `postgresql.conf`, and a tick must not rest on the defaults in its place.
+    let mut entries = Path::new(argument)
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten();
+    let has_settings = entries.any(|entry| {
+        let path = entry.path();
+        matches!(path.extension(), Some(end) if SETTINGS.iter().any(|known| end == *known))
+    });
+    systems::find(argument).is_some()
+        && !has_settings
+        && matches!(Configuration::read(&[argument.into()]), Ok(None))
 }
 
 fn named_store(argument: &str) -> Result<Store, Exit> {
